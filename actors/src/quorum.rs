@@ -44,7 +44,7 @@ pub trait Quorum: Send + Sync + 'static {
     /// What is applied from now on, in order.
     fn commits(&self) -> broadcast::Receiver<Arc<Commit>>;
 
-    /// Waits until this member has applied all that a leader has reported as committed so far.
+    /// Waits while this member applies writes that later ones may have replaced.
     fn catch_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }

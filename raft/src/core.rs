@@ -6,6 +6,7 @@
 mod abstain;
 mod awake;
 mod batch;
+mod catch_up;
 mod change;
 mod check;
 mod error;
@@ -43,7 +44,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::propose::prepare;
-use self::{abstain::Abstention, awake::Awake, limit::Limit, read::Rounds};
+use self::{abstain::Abstention, awake::Awake, catch_up::CatchUp, limit::Limit, read::Rounds};
 pub use self::{
     change::{MEMBERS_MAX, MembershipError},
     error::StartError,
@@ -112,8 +113,7 @@ pub(crate) struct Node {
     leadership: Arc<watch::Sender<Leadership>>,
     /// The last term in which this member gave the lead away.
     resigned: AtomicU64,
-    /// The index after the last entry that a leader has reported as committed.
-    committed_next: AtomicU64,
+    catch_up: CatchUp,
     changes: Changes,
     /// What members say that they hold, while this one leads.
     notes: Mutex<Notes>,
@@ -388,6 +388,7 @@ impl Core {
         let Options { retention, level: known, .. } = self.options;
         let shelf = Shelf { folder: state_folder.join("history"), cluster, retention };
         let segment_bytes = self.options.limits.segment_bytes;
+        let catch_up = CatchUp::open(log_folder.join("behind"));
         let site =
             Site { folder: log_folder, cluster, member, segment_bytes, disk: Disk::default() };
         let (fatal, may_begin) = (self.fatal.clone(), identity.phase != Phase::Member);
@@ -431,7 +432,7 @@ impl Core {
             forwards,
             leadership: Arc::clone(&self.leadership),
             resigned: AtomicU64::new(0),
-            committed_next: AtomicU64::new(0),
+            catch_up,
             changes: Changes::default(),
             notes: Mutex::default(),
             abstention,

@@ -210,10 +210,20 @@ impl Handle {
         self.inner.core.shared.subscribe()
     }
 
-    /// Waits until this member has applied all that a leader has reported as committed so far. It
-    /// asks nobody, so it returns at once on a member that has not heard from a leader.
+    /// Waits while this member applies writes that later ones may have replaced. That needs a leader,
+    /// unless the member has heard of none since it last caught up.
     pub async fn catch_up(&self) {
-        self.inner.core.catch_up().await;
+        if self.inner.core.has_caught_up() {
+            return;
+        }
+        let wait = |core: Arc<Core>| async move {
+            core.catch_up().await;
+            Ok(())
+        };
+        // A member that has stopped never catches up.
+        if self.run(wait, || ()).await.is_err() {
+            std::future::pending::<()>().await;
+        }
     }
 
     /// What this member says of itself and the others.

@@ -108,6 +108,24 @@ async fn a_member_that_returns_or_is_replaced_does_not_enforce_earlier_writes() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_suspended_does_not_enforce_the_writes_that_waited_for_it() -> Result<()>
+{
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
+    let trace = cluster.folder().join("trace");
+    cluster.cli_of("m1")?.hand_lead_to("m1").await?;
+    cluster.pause("m3")?;
+    declare_and_withdraw(&cluster, &trace).await?;
+    // Long enough for the leader to give up the connection in which the first writes wait.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    cluster.resume("m3")?;
+    cluster.ready().await?;
+    cluster.edge_of("m1")?.patch("m3", &json!({"vars": {"round": 1}})).await?;
+    cluster.converged(&["m3"], PATIENCE).await?;
+    assert!(!trace.exists());
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_members_restart_one_after_the_other_without_a_failed_write() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
     let writers = Writers::start(8, |_| cluster.edge())?;

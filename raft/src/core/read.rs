@@ -5,7 +5,7 @@
 use std::{
     collections::BTreeSet,
     mem,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -103,14 +103,7 @@ impl Core {
         }
     }
 
-    /// Waits until this member has applied all that a leader has reported as committed so far.
-    pub(crate) async fn catch_up(&self) {
-        let next = self.node().map_or(0, |it| it.committed_next.load(Ordering::SeqCst));
-        // The sender lives as long as `self`.
-        drop(self.shared.watch().wait_for(|applied| *applied >= next).await);
-    }
-
-    async fn join_round(self: &Arc<Self>, lease: bool) -> Answer {
+    pub(super) async fn join_round(self: &Arc<Self>, lease: bool) -> Answer {
         let (answer, waiting) = oneshot::channel();
         let ask = {
             let mut round = self.rounds.of(lease);

@@ -1,9 +1,6 @@
 //! What this member answers to others.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{io, sync::Arc};
 
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, security::Mode};
 use openraft::{
@@ -195,9 +192,7 @@ impl Node {
         }
         match request {
             Request::Append(request) => {
-                // Before the entries can be applied: openraft's metrics may come later than that.
-                let next = request.leader_commit.map_or(0, |it| it.index + 1);
-                self.committed_next.fetch_max(next, Ordering::SeqCst);
+                self.note_append(&request);
                 let appended = self.raft.append_entries(request).await;
                 appended.map_or_else(failed_api, |result| Reply::Append(result.into()))
             }
