@@ -4,12 +4,15 @@ use std::{
     collections::BTreeMap,
     future::Future,
     os::unix::fs::FileExt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt as _, Stream, StreamExt};
 use kraken_tls::Tls;
 use openraft::{
     RPCTypes, RaftNetworkFactory, RaftNetworkV2,
@@ -38,6 +41,8 @@ use crate::{
 const PIPELINE_MAX: usize = 16;
 /// Time for a follower to make entries durable and say so.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The slowest link for which an append gets enough time to arrive, in bytes a millisecond.
+const BYTES_PER_MS_MIN: u64 = 128;
 /// Bytes of a snapshot in one frame.
 const SNAPSHOT_PART_BYTES: usize = 1 << 20;
 /// Pause before a follower that cannot be reached is tried again.
@@ -227,18 +232,26 @@ impl RaftNetworkV2<Types> for Client {
             let failed = |error| self.failed(RPCTypes::AppendEntries, error, APPEND_TIMEOUT);
             let connection = link.connection().await.map_err(failed)?;
             let this = &*self;
+            let unanswered = Arc::new(AtomicU64::new(0));
             let answers = coalesce(input)
                 .map(move |request| {
                     let bounds = (request.prev_log_id, request.last_log_id());
-                    let sent = encode(&Request::Append(request))
-                        .map_err(|error| NetworkError::new(&error).into())
-                        .and_then(|body| {
+                    let body = encode(&Request::Append(request));
+                    let bytes = body.as_ref().map_or(0, |it| it.len() as u64);
+                    // It arrives only after those before it.
+                    let ahead = unanswered.fetch_add(bytes, Ordering::Relaxed);
+                    let transfer = Duration::from_millis((ahead + bytes) / BYTES_PER_MS_MIN);
+                    let sent =
+                        body.map_err(|error| NetworkError::new(&error).into()).and_then(|body| {
                             let full = || {
                                 this.failed(RPCTypes::AppendEntries, link.full(), APPEND_TIMEOUT)
                             };
                             connection.enqueue(&body).ok_or_else(full)
                         });
-                    this.appended(sent, bounds)
+                    let unanswered = Arc::clone(&unanswered);
+                    this.appended(sent, bounds, APPEND_TIMEOUT + transfer).inspect(move |_| {
+                        unanswered.fetch_sub(bytes, Ordering::Relaxed);
+                    })
                 })
                 .buffered(PIPELINE_MAX);
             // An error, also one that the follower reports, ends the stream; the core begins anew.
@@ -302,10 +315,11 @@ impl Client {
         &self,
         sent: Rpc<super::link::Answer>,
         bounds: Bounds,
+        limit: Duration,
     ) -> Rpc<AppendResult<Types>> {
-        let failed = |error| self.failed(RPCTypes::AppendEntries, error, APPEND_TIMEOUT);
+        let failed = |error| self.failed(RPCTypes::AppendEntries, error, limit);
         let address = || self.append.address().to_owned();
-        let reply = tokio::time::timeout(APPEND_TIMEOUT, sent?)
+        let reply = tokio::time::timeout(limit, sent?)
             .await
             .map_err(|_| failed(LinkError::Timeout { address: address() }))?
             .map_err(|_| failed(self.append.closed()))?;
