@@ -60,8 +60,8 @@ impl Restore {
     }
 
     /// Refuses while a majority of the backup's voters accepts connections, unless an earlier run
-    /// has begun the restore: they may have joined the new cluster since.
-    pub(super) async fn require_old_cluster_down(&self) -> Result<(), Failure> {
+    /// has begun the restore: they may have joined the new cluster since. Warns of a minority.
+    pub(super) async fn require_old_cluster_down(&self, console: &Console) -> Result<(), Failure> {
         if restoring_file().exists() {
             return Ok(());
         }
@@ -73,6 +73,12 @@ impl Restore {
         let running: Vec<String> =
             join_all(voters.iter().map(reach)).await.into_iter().flatten().collect();
         if 2 * running.len() <= voters.len() {
+            for address in running {
+                console.note(format!(
+                    "warning: something still listens at {address}; if that is an old member, stop \
+                     it and set its data aside, or its agents get no changes"
+                ));
+            }
             return Ok(());
         }
         Err(refusal(
