@@ -68,6 +68,9 @@ struct Checked {
     outcome: Outcome,
     at: Instant,
     origin: Origin,
+    /// Whether a poll or a step has checked the task since it is declared. A plan's check may be
+    /// from before other changes of the same write.
+    is_declared: bool,
 }
 
 /// What a check was made for.
@@ -114,8 +117,13 @@ impl Shared {
             let batches = round.chunks(round.len().div_ceil(BATCH[1]));
             let outcomes = join_all(batches.map(|it| self.runner.check(it))).await.concat();
             for (task, outcome) in round.iter().zip(outcomes) {
-                let checked = Checked { outcome, at: Instant::now(), origin: origin.clone() };
-                self.checks.borrow_mut().insert(task.clone(), checked);
+                let (mut checks, origin) = (self.checks.borrow_mut(), origin.clone());
+                let is_declared = !matches!(origin, Origin::Late)
+                    || checks.get(task).is_some_and(|it| it.is_declared);
+                checks.insert(
+                    task.clone(),
+                    Checked { outcome, at: Instant::now(), origin, is_declared },
+                );
             }
         }
     }
@@ -130,6 +138,7 @@ impl Shared {
             let interval = interval.map_or(INTERVAL_DEFAULT, Duration::from_millis);
             it.at.elapsed()
                 < match (instance.is_polled, instance.is_enforced, &it.outcome) {
+                    (true, ..) if !it.is_declared => Duration::ZERO,
                     (true, _, Outcome::Unknown(_)) => RETRY_DELAY.min(interval),
                     (true, ..) if is_reported => interval,
                     (true, ..) => STEP_RESULT_AGE,
@@ -294,9 +303,9 @@ impl Resource for Ansible {
             {
                 it.origin = Origin::Poll;
             }
-            tasks.contains(task)
-                || !all.iter().any(|it| it.is_polled)
-                || it.at.elapsed() < LATE_RESULT_AGE
+            let is_gone = all.iter().any(|it| it.is_polled) && !tasks.contains(task);
+            it.is_declared &= !is_gone;
+            !is_gone || it.at.elapsed() < LATE_RESULT_AGE
         });
         Ok(observed)
     }

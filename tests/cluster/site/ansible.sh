@@ -96,6 +96,16 @@ ansible_modules() {
   done
   kraken delete -k profile chain
 
+  # The check of a plan is from before the other changes of its write.
+  touch n1/planned
+  echo >plan.yaml "{kind: profile, name: chain, cfg: {selector: site=lab, node: {execs: {removes: {apply: [rm, -f, /planned]}},
+    ansible: {brings: {module: command, args: {cmd: touch /planned, creates: /planned}, after: [execs/removes]}}}}}"
+  kraken plan -f plan.yaml
+  kraken apply -f plan.yaml
+  converged n1
+  [[ -e n1/planned ]]
+  kraken delete -k profile chain
+
   # No other resource shows a secret that a module has written.
   local plan
   export KRAKEN_SERVER=unix:/proc/${init[m1]}/root/var/lib/kraken/server/kraken.sock
@@ -129,7 +139,7 @@ ansible_modules() {
   # A hook runs in place of a handler that has failed, and the other way round.
   # follows CONTENT FOLLOWER RESOURCES
   follows() { profile follow site=lab "files: {f: {path: /followed, content: $1, notify: [$2]}}, $3"; }
-  follows one ansible/h "ansible: {h: {module: command, args: /bin/false, handler: true}}"
+  follows one ansible/h "ansible: {h: {module: command, args: 'false', handler: true}}"
   soon says 'non-zero return code' kraken why n1
   follows one hooks/h "hooks: {h: {command: [sh, -c, 'touch /hooked; false']}}"
   soon test -e n1/hooked

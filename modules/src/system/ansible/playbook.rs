@@ -74,7 +74,9 @@ impl Task {
         let is_map = |text| serde_json::from_str::<Json>(text).is_ok_and(|it| it.is_object());
         let args = match instance.text("args") {
             Some(map) if is_map(map) => map.to_owned(),
-            Some(words) => Json::from(words).to_string(),
+            Some(words) if words.contains(char::is_whitespace) => Json::from(words).to_string(),
+            // After `!unsafe`, Ansible reads even a quoted `false` as a boolean.
+            Some(word) => Json::from(format!("{word} ")).to_string(),
             None => "{}".to_owned(),
         };
         let env = instance
