@@ -63,6 +63,7 @@ END
 
   mkdir group_vars
   printf '$ANSIBLE_VAULT;1.1;AES256\n6162\n' >group_vars/web.yml
+  echo '{{ vault_key }}' >key.j2
   import_as second --vault-names <<'END'
 - hosts: web
   vars: {proxy: {WORD: set}}
@@ -75,13 +76,16 @@ END
     - {lineinfile: {path: "@/e", line: hush}, no_log: true}
     - {copy: {dest: "@/f", content: "{{ vault_key }}"}, no_log: true}
     - lineinfile: {path: "@/g", regexp: ^k=, line: "k={{ vault_key }}", create: true}
+    - template: {dest: "@/h", src: key.j2, mode: "{{ h_mode | default(omit) }}"}
+    - {file: {path: "@/i", state: link, src: /}, environment: {VERBOSE: yes}}
   handlers:
     - {name: other, command: "true"}
 END
   says 'yml:5*only after the leftover*yml:6*reads a vault value*yml:7*changed_when' cat second/leftovers.txt
   says 'yml:9*hides its values' cat second/leftovers.txt
   not grep 'yml:10' second/leftovers.txt
-  says 'yml:11*a new file gets the mode 0600' cat second/leftovers.txt
+  says 'yml:11*a new file gets the mode 0600*yml:12*the mode 0600' cat second/leftovers.txt
+  grep -E 'VERBOSE: .True.' second/second-web.yaml
   says "module: file*WORD: *proxy" cat second/second-web.yaml
   fails only_imported_playbook kraken apply -f second
 }

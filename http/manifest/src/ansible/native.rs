@@ -136,11 +136,7 @@ impl Rest<'_> {
 
     /// A string. A module converts a number or a boolean to one as Python does.
     fn text(&mut self, names: &str) -> Option<Yaml> {
-        self.take(names).map(|it| match it.kind {
-            Kind::Bool(truth) => if truth { "True" } else { "False" }.into(),
-            Kind::Float(number) => format!("{number:?}").into(),
-            _ => it.text().map_or(it, Yaml::from),
-        })
+        self.take(names).map(Yaml::into_text)
     }
 
     /// The `state` in Kraken's words. One that is computed and has another value fails.

@@ -128,6 +128,15 @@ impl Yaml {
         }
     }
 
+    /// Converts a number or a boolean to a string, as Python does.
+    pub(super) fn into_text(self) -> Self {
+        match self.kind {
+            Kind::Bool(truth) => if truth { "True" } else { "False" }.into(),
+            Kind::Float(number) => format!("{number:?}").into(),
+            _ => self.text().map_or(self, Self::from),
+        }
+    }
+
     /// A boolean, as a module reads it.
     pub(super) fn flag(&self) -> Option<bool> {
         match (&self.kind, self.text().map(|it| it.to_lowercase()).as_deref()) {

@@ -86,10 +86,7 @@ fn module_draft(task: &Task, context: &Context, is_handler: bool) -> Result<Draf
     let mut draft = Draft::new("ansible", [("module", task.module.as_str().into())]);
     let has_args = args.entries().next().is_some() || !args.is_map();
     let user = context.user.clone().filter(|it| context.becomes && it.literal() != Some("root"));
-    let env = context
-        .environment
-        .entries()
-        .map(|it| (it.0, it.1.text().map_or(it.1.clone(), Yaml::from)));
+    let env = context.environment.entries().map(|it| (it.0, it.1.clone().into_text()));
     let env = context.environment.is_map().then(|| Yaml::map(env));
     let optional = [
         ("args", has_args.then_some(args)),
@@ -155,7 +152,9 @@ impl Walk<'_> {
         }
         let first = (!tried.is_empty()).then_some(self.play.resources.len());
         for (mut resource, reads, mut problems) in tried {
-            if reads.has_secrets() && resource.creates_file() && task.args.get("mode").is_none() {
+            let has_mode =
+                task.args.get("mode").is_some_and(|it| !it.strings().concat().contains("omit"));
+            if reads.has_secrets() && resource.creates_file() && !has_mode {
                 problems.insert(PRIVATE.to_owned());
             }
             for it in problems {
