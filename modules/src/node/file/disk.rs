@@ -7,10 +7,12 @@ mod record;
 mod staged;
 
 use std::{
+    collections::BTreeSet,
     fs::{self, OpenOptions},
     io::{self, Read},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::Mutex,
     time::SystemTime,
 };
 
@@ -18,7 +20,7 @@ use kraken_actors::module::{
     MutateError,
     resource::{ledger::Ledger, refreshes::Refreshes},
 };
-use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, resource, state::State};
+use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, mutex::lock, resource, state::State};
 use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 
@@ -127,6 +129,8 @@ pub(super) struct Folder {
     ledger: Ledger,
     refreshes: Refreshes,
     secrets: SecretFiles,
+    /// The names of the tombstones. A poll with an earlier Cfg must not bring their records back.
+    leaving: Mutex<BTreeSet<String>>,
     records: PathBuf,
     blobs: PathBuf,
     root: PathBuf,
@@ -165,7 +169,7 @@ impl Folder {
         fs::create_dir_all(&root)?;
         let (ledger, blobs) = (Ledger::open(data)?, data.join(blobs::FOLDER));
         let (refreshes, secrets) = (Refreshes::beside(data), SecretFiles::beside(data));
-        Ok(Self { ledger, refreshes, secrets, records, blobs, root })
+        Ok(Self { ledger, refreshes, secrets, leaving: Mutex::default(), records, blobs, root })
     }
 
     pub(super) fn ledger(&self) -> &Ledger {
@@ -213,7 +217,8 @@ impl Folder {
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
             let mut now = Record::after(record.as_ref(), written, Origin::Adopted, false);
             now.had = Some(file.access);
-            if record.as_ref() != Some(&now) {
+            let leaving = lock(&self.leaving);
+            if record.as_ref() != Some(&now) && !leaving.contains(name.as_str()) {
                 // If a crash loses this, the next observation records it again.
                 self.put_record(name, &now, false);
             }

@@ -107,6 +107,25 @@ fn a_file_is_made_changed_and_removed() {
 }
 
 #[test]
+fn a_poll_with_an_earlier_cfg_does_not_record_a_file_that_has_left() {
+    run(async {
+        let mut world = World::new("hello\n").await;
+        fs::write(world.path(), "hello\n").unwrap();
+        world.node = fake::seen(&world.node, resource::REVISION, 1);
+        assert_eq!(world.look().await, "PRESENT");
+        let earlier = world.node.clone();
+        world.node = fake::seen(&fake::node("n1"), resource::REVISION, 2);
+        for key in ["released", resource::LEAVING] {
+            world.node = fake::asked(&world.node, &format!("/files/motd/{key}"), true);
+        }
+        world.ask("state", "ABSENT");
+        world.mutate("Remove").await.unwrap();
+        world.harness.poll(&[earlier]).await;
+        assert_eq!(world.look().await, "ABSENT");
+    });
+}
+
+#[test]
 fn each_kind_of_drift_is_seen_told_once_and_repaired() {
     type Damage = fn(&std::path::Path);
     let damages: [(&str, Damage); 5] = [

@@ -17,6 +17,7 @@ use kraken_actors::module::resource::{
 use kraken_engine::model::{
     blob::BLOB,
     id::Name,
+    mutex::lock,
     resource::{self, FILE_CONTENTS},
     state::State,
 };
@@ -147,6 +148,7 @@ impl Folder {
     /// declared no longer counts as created.
     pub(in crate::node::file) fn follow(&self, roster: &Roster) {
         self.ledger.follow(roster);
+        *lock(&self.leaving) = roster.pending.difference(&roster.enforced).cloned().collect();
         let files = fs::read_dir(&self.records).into_iter().flatten().flatten();
         let names =
             files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
