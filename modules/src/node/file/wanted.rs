@@ -9,6 +9,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_engine::model::{
     blob::{BLOB, BlobRef, CONTENT_BYTES_MAX},
+    expression,
     id::Name,
     path::Pattern,
     schema::digest_of,
@@ -208,6 +209,8 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
     let form = Form::of(name, cfg);
     let is_secret = has_secrets(name, cfg);
     let secret = (is_secret || form == Form::Derived).then_some(SecretAs::Base64);
+    // As in Ansible, a file that exists keeps its mode in that dialect.
+    let is_private = is_secret && !expression::is_ansible(cfg, &format!("{TOP}/{name}/"));
     let default_mode = match form {
         Form::Directory => MODE_OF_DIRECTORIES,
         _ if is_secret => MODE_OF_SECRETS,
@@ -226,7 +229,7 @@ pub(super) fn wanted(node: &Name, name: &Name, cfg: &State, root: &Path) -> Resu
         secret,
         names_secret: is_secret,
         mode: asked.text("mode").map_or(Ok(default_mode), mode)?,
-        mode_asked: form != Form::Link && (asked.text("mode").is_some() || is_secret),
+        mode_asked: form != Form::Link && (asked.text("mode").is_some() || is_private),
         form,
         uid,
         gid,
