@@ -157,11 +157,13 @@ pub fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
             (!is_leaving(cfg, it), number, has_left, !it.starts_with("/files/"))
         };
         same.sort_by_cached_key(|it| turn(it));
-        let turns: Vec<_> = same.chunk_by(|a, b| turn(a) == turn(b)).collect();
-        for (earlier, later) in turns.iter().zip(turns.iter().skip(1)) {
-            for prefix in *later {
+        // Each waits for all earlier ones, as one in between may have nothing to do.
+        let mut earlier: Vec<&str> = Vec::new();
+        for later in same.chunk_by(|a, b| turn(a) == turn(b)) {
+            for prefix in later {
                 pairs.extend(earlier.iter().map(|on| ((*prefix).to_owned(), (*on).to_owned())));
             }
+            earlier.extend(later);
         }
     }
     pairs

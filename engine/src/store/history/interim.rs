@@ -105,12 +105,18 @@ impl Enforced {
 /// ones as a part of its original, so it is taken back before them.
 fn mark_turns(resources: &mut State, versions: &[&Enforced]) {
     let mut all = BTreeMap::<&str, BTreeMap<&str, usize>>::new();
-    for (turn, version) in versions.iter().enumerate() {
-        let files = version.outlines.starting_with("/files/").filter_map(|(path, value)| {
+    for (turn, Enforced { outlines, .. }) in versions.iter().enumerate() {
+        let files = outlines.starting_with("/files/").filter_map(|(path, value)| {
             Some((resource::split(path.as_str()).filter(|it| it.1 == "path")?.0, value.as_str()?))
         });
-        for (prefix, path) in files.chain(resource::edits(&version.outlines)) {
-            all.entry(path).or_default().entry(prefix).or_insert(turn);
+        for (prefix, path) in files.chain(resource::edits(outlines)) {
+            // A file that has only a mode or an owner saves its content when it gets one.
+            let mut keys = outlines.texts(&[prefix, resource::UNDONE].concat());
+            let is_later = prefix.starts_with("/files/")
+                && !keys.any(|it| it == "state" || resource::FILE_CONTENTS.contains(&it));
+            let turn = if is_later { versions.len() } else { turn };
+            let first = all.entry(path).or_default().entry(prefix).or_insert(turn);
+            *first = turn.min(*first);
         }
     }
     for turns in all.values().filter(|it| it.values().min() != it.values().max()) {
@@ -119,7 +125,8 @@ fn mark_turns(resources: &mut State, versions: &[&Enforced]) {
             let (mark, number) =
                 ([prefix, resource::UNDONE].concat(), format!("{}{turn}", resource::TURN));
             let Some(own) = resources.get(&mark) else { continue };
-            let precedes = (Some(turn) < file).then_some(resource::PRECEDES_FILE);
+            let precedes = file.filter(|it| turn < it && **it < versions.len());
+            let precedes = precedes.map(|_| resource::PRECEDES_FILE);
             let texts = own.texts().chain([&*number]).chain(precedes);
             resources.put(&mark, Some(texts.map(Value::from).collect()));
         }

@@ -233,7 +233,7 @@ fn successive_restores(schema: &Schema, cfg: &State) -> Vec<String> {
         pairs.filter(|it| [&it.0, &it.1].iter().all(|it| resource::is_restored(cfg, it)));
     let line = |(later, first): (String, String)| {
         let [later, first] = [&later, &first].map(|it| it.trim_matches('/'));
-        format!("{later} is restored after {first}, so the file ends as it was before {later}")
+        format!("{later} is restored after {first}, which has changed the same file")
     };
     restored.map(line).collect()
 }
