@@ -453,7 +453,7 @@ impl Ledger {
         }
         self.load(identity, number)?;
         let versions = [(STATE.to_owned(), number)].into();
-        let (identity, location) = (identity.to_owned(), String::new());
-        Ok(Revert { identity, location, versions, ends: true, is_exact: true })
+        let identity = identity.to_owned();
+        Ok(Revert { identity, versions, ends: true, is_exact: true, ..Revert::default() })
     }
 }

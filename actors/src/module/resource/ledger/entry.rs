@@ -110,6 +110,10 @@ pub struct Revert {
     pub ends: bool,
     /// Whether all other settings are restored too, from the [base](Self::base).
     pub is_exact: bool,
+    /// The revision that a rollback returns to.
+    pub back_to: Option<i64>,
+    /// Whether the resource has had this identity before, and a further undo needs that original.
+    pub keeps_original: bool,
 }
 
 pub(super) fn checksum(data: &[u8]) -> Option<u64> {
@@ -316,8 +320,16 @@ impl Entry {
                 *number = replaced.map_or(*number, |replaced| replaced.min(*number));
             }
             versions.extend(removed.map(|it| (REMOVED.to_owned(), it)));
-            let (identity, location) = (self.identity.clone(), location.clone());
-            Revert { identity, location, versions, ends: true, is_exact: removed.is_some() }
+            let has_returned = || it.latest.iter().any(|(key, now)| it.first.get(key) != Some(now));
+            Revert {
+                identity: self.identity.clone(),
+                location: location.clone(),
+                keeps_original: since == Since::Identity && (back_to.is_some() || has_returned()),
+                versions,
+                ends: true,
+                is_exact: removed.is_some(),
+                back_to,
+            }
         })
     }
 
@@ -337,7 +349,7 @@ impl Entry {
                 keys.iter().filter_map(|key| Some(((*key).to_owned(), version(key)?))).collect();
             let (identity, location) = (self.identity.clone(), location.clone());
             let is_exact = versions.contains_key(STATE);
-            Revert { identity, location, versions, ends: false, is_exact }
+            Revert { identity, location, versions, is_exact, back_to, ..Revert::default() }
         })
     }
 
@@ -346,7 +358,9 @@ impl Entry {
         let stays =
             |key: &String| !revert.ends && (key == STATE || !revert.versions.contains_key(key));
         let is_other = |key: &String, number: &u32| revert.versions.get(key) != Some(number);
-        it.first.retain(|key, number| stays(key) || !revert.ends && is_other(key, number));
+        it.first.retain(|key, number| {
+            revert.keeps_original || stays(key) || !revert.ends && is_other(key, number)
+        });
         it.suspended.retain(|key, number| {
             stays(key) || revert.versions.get(key).is_none_or(|restored| *number < *restored)
         });
@@ -357,8 +371,8 @@ impl Entry {
             all.retain(|added| number.is_none_or(|number| added.1 < number));
             !all.is_empty()
         });
-        let oldest = revert.versions.values().min();
-        it.ended.retain(|ended| !revert.ends || ended.1.values().min() < oldest);
+        // An earlier takeover may have the same version, and a later rollback still needs it.
+        it.ended.retain(|ended| !revert.ends || revert.back_to.is_none_or(|to| ended.0 <= to));
         let is_whole = revert.ends && it.suspended.is_empty();
         it.removed.take_if(|_| is_whole || revert.is_exact);
         it.replaced.take_if(|replaced| is_whole || revert.versions.get(REMOVED) == Some(replaced));

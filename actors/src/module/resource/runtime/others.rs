@@ -80,6 +80,24 @@ impl Core {
         remarks.iter().fold(actual, |actual, it| actual.remark(it))
     }
 
+    /// Records restored settings as Kraken's own work, so that a further rollback does not spare
+    /// them. A restored list may contain the changes of others.
+    pub(super) fn note_restored(
+        &self,
+        target: &Instance,
+        revert: &Revert,
+        now: &Actual,
+    ) -> Result<(), String> {
+        let Some(mut left) = self.ledger.left(&revert.identity) else { return Ok(()) };
+        let restored = now.settings.iter().flatten().filter(|(key, value)| {
+            revert.versions.contains_key(*key)
+                && target.value(key).is_some()
+                && !matches!(value, Value::List(_))
+        });
+        left.extend(restored.map(|(key, value)| (key.clone(), value.clone())));
+        self.ledger.note_left(&revert.identity, &left)
+    }
+
     /// Whether a rollback finds a thing that has left earlier. An operator who restores a version
     /// has chosen it.
     fn has_left_earlier(&self, target: &Instance) -> bool {

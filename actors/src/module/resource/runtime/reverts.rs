@@ -156,6 +156,7 @@ impl Core {
         self.ledger.note_removed(&revert.identity, false)?;
         let mut after = self.act_saved(&instance, &actual, Action::Restore(&saved), roster).await?;
         report_leftovers(&after).await;
+        self.note_restored(&instance, revert, &after)?;
         // What the module has saved itself, it may have merged with later changes by others.
         let own = instance.values.clone().into_iter().filter(|it| saved.contains_key(&it.0));
         after.settings.get_or_insert_default().extend(own);
@@ -199,7 +200,11 @@ impl Core {
         if revert.ends {
             instance.is_present = now.exists;
         }
-        let mut foreign = self.changed_by_others(&instance, revert).await?;
+        // The resource may have moved on to another thing since.
+        let identity =
+            values.iter().filter(|it| self.of.setting_at(it.0).is_some_and(|it| it.identity));
+        let former = identity.fold(instance.clone(), |all, it| all.with_value(it.0, it.1.clone()));
+        let mut foreign = self.changed_by_others(&former, revert).await?;
         for (key, number) in revert.versions.iter().filter(|it| !foreign.contains_key(it.0)) {
             let (mut data, mut version) = load(*number)?;
             saved.extend(data.remove_entry(key));
