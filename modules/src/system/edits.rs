@@ -212,6 +212,12 @@ impl<P: Part> Edits<P> {
         self.data.with_file_name("lines").join(format!("{name}.created"))
     }
 
+    /// A file that says that the last line of some content had no ending until an edit added lines.
+    fn open_end_marker(&self, file: &Path, content: &Document) -> Option<PathBuf> {
+        let last = digest(content.line(content.len().checked_sub(1)?));
+        Some(self.marker(file, Some(&[BLANK_LINE, &last].concat())))
+    }
+
     /// A file that says that this content was a secret, so that a later diff does not show it.
     fn secret_marker(&self, instance: &Instance, content: &[u8]) -> PathBuf {
         let lines = content.split(u8::is_ascii_whitespace).flatten();
@@ -285,6 +291,11 @@ impl<P: Part> Edits<P> {
         for created in section.into_iter().chain(padding).chain((!edit.exists).then_some(None)) {
             config_file::write(self.marker(&edit.resolved, created), Some(""))?;
         }
+        if new.len() > edit.file.len()
+            && let Some(marker) = self.open_end_marker(&edit.resolved, &edit.file)
+        {
+            config_file::write(marker, edit.file.is_open().then_some(""))?;
+        }
         Ok(aside(path, FILE_TIMEOUT, |_| staged.commit()).await?)
     }
 
@@ -311,13 +322,22 @@ impl<P: Part> Edits<P> {
             edit.part.remove_section(&mut new);
         }
         original.restore_end(&mut new);
+        let open_end = self.open_end_marker(&edit.resolved, &new);
+        if new != edit.file && open_end.is_some_and(|it| it.exists()) {
+            new.open();
+        }
         let padding = self.marker(&edit.resolved, Some(BLANK_LINE));
         let padding = (new.bytes() == b"\n" && padding.exists()).then_some(padding);
         if padding.is_some() {
             new = Document::default();
         }
         let marker = self.marker(&edit.resolved, None);
-        if new.len() == 0 && marker.exists() {
+        let is_edited = || {
+            resource::edited_paths(&instance.node.cfg)
+                .into_iter()
+                .any(|it| Some(it) == instance.text("path"))
+        };
+        if new.len() == 0 && marker.exists() && !is_edited() {
             let old = edit.file.bytes();
             aside(path(instance)?, FILE_TIMEOUT, move |it| rewrite::remove(it, &old)).await?;
             config_file::write(marker, None::<&str>)?;
@@ -422,7 +442,7 @@ impl<P: Part> Resource for Edits<P> {
         if let Some(content) = content {
             self.note_secret(instance, content, &edit.resolved)?;
         }
-        if new != edit.file && edit.part.is_shared() {
+        if new != edit.file && (edit.part.is_shared() || content.is_none()) {
             let mut changes = edit.changes.clone();
             changes.note(content, &edit.file, &new);
             config_file::write(self.changes_path(instance), Some(serde_json::to_vec(&changes)?))?;

@@ -26,6 +26,11 @@ async fn a_rollback_takes_back_the_resources_of_one_file_from_the_latest_on() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_returns_lines_that_were_moved_removed_or_taken_over_twice() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rolled_back_moves").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_resource_is_observed_again_after_its_predecessor_has_changed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rechecked_successors").await
 }

@@ -258,6 +258,20 @@ file_becomes_line() {
   [[ ! -e ini ]]
   printf '[s]\r\n' >ini
   says 'Ansible would also turn all line endings' kraken set n1 iniKeys/k/{state=PRESENT,path="$PWD/ini",section=s,value=a,dialect=ansible} --plan
+  printf '[s]\n;k\n' >ini
+  says 'Ansible would also remove a comment' kraken set n1 iniKeys/k/{state=PRESENT,path="$PWD/ini",section=s,value=a,dialect=ansible} --plan
+
+  # A file that a block has created stays for a line that may not create it.
+  settles "blocks: {b: {path: $PWD/made, create: true, block: gone, onLeave: RESTORE}}"
+  settles "lines: {l: {path: $PWD/made, match: ^b=, line: b=2}}"
+  [[ $(<made) = b=2 ]]
+
+  # In Ansible's dialect, only a new file with a secret becomes private.
+  printf hunter2 | kraken secret set db
+  install -m 640 /dev/null old
+  local secret="template: '{{ secret(\"db\") }}', dialect: ansible"
+  settles "files: {old: {path: $PWD/old, $secret}, new: {path: $PWD/new, $secret}}"
+  [[ $(stat -c %a old new) = $'640\n600' && $(<old) = hunter2 ]]
 }
 
 # Several resources have managed one file in turn.
@@ -270,7 +284,7 @@ rolled_back_edits() {
     before=$(revision)
     settles "lines: {l: {$at, $first}}"
     settles "$later"
-    [[ $later = lines* ]] || says 'the file ends as it was before lines/l' kraken rollback "$before" --all --plan
+    [[ $later = lines* ]] || says 'lines/l is restored after' kraken rollback "$before" --all --plan
     kraken rollback "$before" --all
     converged n1
     [[ $(<conf) = a=original ]]
@@ -324,6 +338,35 @@ rolled_back_edits() {
   settles ''
   settles "$later"
   cmp made original
+}
+
+# Each rollback gives the bytes that two files had at its revision.
+rolled_back_moves() {
+  local at="path: $PWD/conf" line="match: ^a, line: a=1" step
+  kraken label n1 role=web
+  # returns POINTS STEP..: takes the steps, and rolls back to before each of those with the POINTS.
+  returns() {
+    local revisions=() contents=()
+    printf 'top\na=0\nend' | tee conf >other
+    for step in "${@:2}"; do
+      revisions+=("$(revision)") contents+=("$(head conf other)")
+      settles "$step"
+    done
+    for step in $1; do
+      kraken rollback "${revisions[step]}" --all
+      converged n1
+      [[ $(head conf other) = "${contents[step]}" ]]
+    done
+  }
+  returns 0 "lines: {l: {$at, $line}}" "lines: {l: {path: $PWD/other, ${line/1/2}}}" ''
+  returns 0 "lines: {l: {$at, match: ^a, state: ABSENT}}" "lines: {l: {$at, $line}}"
+  returns '2 0' "lines: {l: {$at, $line}}" '' "lines: {l: {$at, ${line/1/2}}}"
+  returns '2 0' "lines: {l: {$at, $line}}" "lines: {l: {$at, match: ^a=, line: a=1}}" "lines: {l: {$at, $line}}"
+  returns '1 0' "blocks: {b: {$at, block: b}}" ''
+  returns '2 1 0' "blocks: {b: {$at, block: b}}" "files: {f: {$at, content: a=2}}" \
+    "blocks: {b: {$at, block: c}}, lines: {l: {$at, $line}}"
+  returns 0 "files: {f: {$at, mode: '0600'}}" "files: {f: {$at, mode: '0600'}}, lines: {l: {$at, $line}}" \
+    "files: {f: {$at, mode: '0600', content: a=2}}"
 }
 
 # What a resource's predecessor brings is seen before the later ones go on.

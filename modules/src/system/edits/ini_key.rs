@@ -96,6 +96,14 @@ impl IniKey {
         lines.filter_map(read).collect()
     }
 
+    /// Whether its section has a comment that is only the key.
+    fn has_bare_comment(&self, file: &Document) -> bool {
+        self.body(file).unwrap_or_default().any(|it| match file.line(it).trim_ascii() {
+            [b'#' | b';', rest @ ..] => rest.trim_ascii() == self.key.as_bytes(),
+            _ => false,
+        })
+    }
+
     /// Refuses a file in which the key would not have this value after an edit of its lines.
     fn check_file(&self, file: &Document, value: Option<&str>) -> Result<(), String> {
         let (key, entries) = (&self.key, self.entries(file));
@@ -218,6 +226,8 @@ impl Part for IniKey {
         let bytes = (self.dialect == Dialect::Ansible).then(|| file.bytes())?;
         if bytes.contains(&b'\r') || bytes.starts_with(BYTE_ORDER_MARK) {
             Some("also turn all line endings into LF, and remove a byte order mark")
+        } else if content.is_some() && self.has_bare_comment(file) {
+            Some("also remove a comment that consists of the key")
         } else {
             (content.is_none() && file.is_open()).then_some(ENDS_LAST_LINE)
         }

@@ -21,7 +21,7 @@ const REMEMBERED: usize = 256;
 pub(in crate::system) struct Changes {
     /// Digests, as a line may be a secret.
     written: Vec<String>,
-    /// Whether it has taken away more lines than the last matching one.
+    /// Whether it has removed its part, or taken away more lines than the last matching one.
     has_cleared: bool,
 }
 
@@ -76,6 +76,12 @@ impl Piece {
         Self { base64, index: lines.start, is_content: false, neighbours }
     }
 
+    /// Whether some lines have one of its neighbours.
+    fn is_at(&self, file: &Document, lines: &Range<usize>) -> bool {
+        let has = [lines.start.checked_sub(1), Some(lines.end)].map(|it| checksum(file, it));
+        has[0] == self.neighbours[0] || has[1] == self.neighbours[1]
+    }
+
     /// The place with most of its neighbours, and of several the nearest to where it was.
     pub(super) fn place(&self, file: &Document, room: Range<usize>) -> usize {
         let score = |at: usize| {
@@ -120,12 +126,20 @@ impl Original {
             let lines = bare(&file.slice(range.clone())).to_vec();
             unclaimed.entry(lines).or_default().push(range.clone());
         }
-        let mut missing = Vec::new();
+        // After a removal, Kraken adds a line or a block elsewhere.
+        let has_moved = |piece: &Piece, file: &Document, lines: &Range<usize>| {
+            changes.has_cleared && !piece.is_at(file, lines)
+        };
+        let (mut missing, mut moved) = (Vec::new(), Vec::new());
         for piece in &self.pieces {
             let bytes = STANDARD.decode(&piece.base64).map_err(|it| it.to_string())?;
             let is_own = !part.is_shared() || changes.has_cleared || piece.is_content;
             match unclaimed.get_mut(bare(&bytes)).and_then(Vec::pop) {
                 None if is_own => missing.push((piece, bytes)),
+                Some(range) if has_moved(piece, file, &range) => {
+                    moved.push(range);
+                    missing.push((piece, bytes));
+                }
                 // An edit in Ansible's dialect may have changed only the line ending.
                 Some(range) if changes.has_written(&bytes) && bytes.ends_with(b"\r\n") => {
                     file.splice(range, &bytes);
@@ -140,7 +154,10 @@ impl Original {
                 || changes.has_written(file.line(it.start))
                 || !missing.is_empty() && now.last() == Some(it)
         });
-        if extra.len() == missing.len() {
+        extra.append(&mut moved);
+        extra.sort_by_key(|it| it.start);
+        let mut pairs = missing.iter().zip(&extra);
+        if extra.len() == missing.len() && !pairs.any(|it| has_moved(it.0.0, file, it.1)) {
             for (range, (_, bytes)) in extra.into_iter().zip(missing).rev() {
                 file.splice(range, &bytes);
             }
