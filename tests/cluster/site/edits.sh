@@ -365,6 +365,9 @@ rolled_back_moves() {
   returns '1 0' "blocks: {b: {$at, block: b}}" ''
   returns '2 1 0' "blocks: {b: {$at, block: b}}" "files: {f: {$at, content: a=2}}" \
     "blocks: {b: {$at, block: c}}, lines: {l: {$at, $line}}"
+  returns '1 0' "lines: {l: {$at, match: ^a=1, state: ABSENT}}" "lines: {l: {$at, $line}}"
+  returns 1 "lines: {l: {$at, match: ^a, state: ABSENT}}" "lines: {l: {$at, $line}}" "files: {f: {$at, content: a=2}}"
+  returns 1 "files: {f: {$at, mode: '0600'}}" "lines: {l: {$at, $line}}" "files: {f: {$at, content: a=2}}"
   returns 0 "files: {f: {$at, mode: '0600'}}" "files: {f: {$at, mode: '0600'}}, lines: {l: {$at, $line}}" \
     "files: {f: {$at, mode: '0600', content: a=2}}"
 }

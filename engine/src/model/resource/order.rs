@@ -130,12 +130,20 @@ fn nesting(schema: &Schema, cfg: &State) -> Vec<Edge> {
     edges
 }
 
-/// The resources of one file, each with one that leaves and has to go first. Each saves the file
-/// as it finds it, so they are taken back from the latest to the earliest, and before another
-/// writes.
-pub fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
+/// Whether a resource leaves, or is a file whose content an undo restores while it stays declared.
+fn is_taken_back(cfg: &State, prefix: &str) -> bool {
+    let has_lost_content = |mark: &Value| {
+        prefix.starts_with("/files/")
+            && mark.texts().any(|it| FILE_CONTENTS.contains(&it))
+            && FILE_CONTENTS.iter().all(|key| cfg.get(&[prefix, key].concat()).is_none())
+    };
+    is_leaving(cfg, prefix) || undo_mark(cfg, prefix).is_some_and(has_lost_content)
+}
+
+/// The groups of resources of one file that [`handovers`] has to order.
+fn sharers<'a>(schema: &Schema, cfg: &'a State) -> Vec<Vec<&'a str>> {
     let mut all = BTreeMap::<String, Vec<&str>>::new();
-    for (prefix, path) in edits(cfg).filter(|it| is_leaving(cfg, it.0)) {
+    for (prefix, path) in edits(cfg) {
         all.entry(normal_path(path, "")).or_default().push(prefix);
     }
     let Some(of) = schema.resource_type("/files/").filter(|_| !all.is_empty()) else {
@@ -144,22 +152,37 @@ pub fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
     for file in prefixes(cfg).into_iter().filter(|it| it.starts_with("/files/")) {
         all.entry(of.identity(cfg, file)).and_modify(|it| it.push(file));
     }
+    for same in all.values_mut() {
+        // Only the restore of the whole file undoes the work of an edit that stays.
+        let is_whole = |it: &&str| it.starts_with("/files/") && undo_mark(cfg, it).is_some();
+        if !same.iter().any(is_whole) {
+            same.retain(|it| it.starts_with("/files/") || is_leaving(cfg, it));
+        }
+    }
+    all.into_values().filter(|same| same.iter().any(|it| !it.starts_with("/files/"))).collect()
+}
+
+/// The resources of one file, each with one that is taken back and has to go first. Each saves the
+/// file as it finds it, so they are taken back from the latest to the earliest, and before another
+/// writes.
+pub fn handovers(schema: &Schema, cfg: &State) -> Vec<(String, String)> {
     let mark = |prefix: &str| undo_mark(cfg, prefix).into_iter().flat_map(Value::texts);
     let number =
         |it: &str| mark(it).filter_map(|it| it.strip_prefix(TURN)?.parse::<u64>().ok()).min();
     let mut pairs = Vec::new();
-    for mut same in all.into_values() {
+    for same in sharers(schema, cfg) {
+        let (mut back, staying): (Vec<&str>, Vec<&str>) =
+            same.into_iter().partition(|it| is_taken_back(cfg, it));
         // Without numbers, one that has left earlier is taken to have come earlier.
-        let has_numbers = same.iter().all(|it| !is_leaving(cfg, it) || number(it).is_some());
+        let has_numbers = back.iter().all(|it| number(it).is_some());
         let turn = |it: &str| {
             let has_left = !has_numbers && mark(it).any(|it| it == LEAVING);
-            let number = Reverse(number(it).filter(|_| has_numbers));
-            (!is_leaving(cfg, it), number, has_left, !it.starts_with("/files/"))
+            (Reverse(number(it).filter(|_| has_numbers)), has_left, !it.starts_with("/files/"))
         };
-        same.sort_by_cached_key(|it| turn(it));
+        back.sort_by_cached_key(|it| turn(it));
         // Each waits for all earlier ones, as one in between may have nothing to do.
         let mut earlier: Vec<&str> = Vec::new();
-        for later in same.chunk_by(|a, b| turn(a) == turn(b)) {
+        for later in back.chunk_by(|a, b| turn(a) == turn(b)).chain([&staying[..]]) {
             for prefix in later {
                 pairs.extend(earlier.iter().map(|on| ((*prefix).to_owned(), (*on).to_owned())));
             }

@@ -72,8 +72,8 @@ impl Core {
         };
         let (reverts, ran) = (self.reverts(instance, roster), runs().await);
         // Restoring also applies the declared settings, of which a later write may have added some.
-        if instance.is_enforced && !reverts.is_empty() && !self.ledger.covers(&self.claim(instance))
-        {
+        let is_own = reverts.iter().any(|it| it.identity == instance.identity);
+        if instance.is_enforced && is_own && !self.ledger.covers(&self.claim(instance)) {
             let seen = self.observe_one(instance).await;
             if seen.as_ref().is_ok_and(|it| it.exists || self.of.process) {
                 self.save(instance, &seen).await?;
