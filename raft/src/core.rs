@@ -382,8 +382,7 @@ impl Core {
         let (log_folder, state_folder) = {
             let folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
             let closed = || StartError::Consensus("it was shut down".to_owned());
-            let folder = folder.as_ref().ok_or_else(closed)?;
-            (folder.log(), folder.state())
+            folder.as_ref().map(|it| (it.log(), it.state())).ok_or_else(closed)?
         };
         let Options { retention, level: known, .. } = self.options;
         let shelf = Shelf { folder: state_folder.join("history"), cluster, retention };

@@ -20,7 +20,9 @@ use kraken_actors::module::{
     MutateError,
     resource::{ledger::Ledger, refreshes::Refreshes},
 };
-use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, id::Name, mutex::lock, resource, state::State};
+use kraken_engine::model::{
+    command::PROPOSAL_BYTES_MAX, id::Name, mutex::lock, resource, state::State,
+};
 use kraken_os::atomic_file::Fresh;
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 
