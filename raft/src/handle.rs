@@ -210,8 +210,8 @@ impl Handle {
         self.inner.core.shared.subscribe()
     }
 
-    /// Waits while this member applies writes that later ones may have replaced. That needs a leader,
-    /// unless the member has heard of none since it last caught up.
+    /// Waits while this member applies writes that later ones may have replaced. That needs a
+    /// leader, unless the member has heard of none since it last caught up.
     pub async fn catch_up(&self) {
         if self.inner.core.has_caught_up() {
             return;

@@ -65,7 +65,7 @@ pub struct Transition<'a> {
     pub is_undo: bool,
     /// The revision that a rollback returns to.
     pub back_to: Option<Revision>,
-    /// The [`outlines()`] of the resources that the node has enforced since then, and no longer does.
+    /// The [`outlines()`] of the resources that the node has enforced since, but not now.
     pub former: &'a State,
 }
 
