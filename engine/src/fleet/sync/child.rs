@@ -13,6 +13,7 @@
 //! | Greeting | another frame, or silence | Detached | Close |
 //! | Attached | the first CfgDelta | Attached | SetCfg, DropCfg of all else, CfgAck |
 //! | Attached | CfgDelta that fits | Attached | SetCfg, DropCfg, CfgAck; Gone where its object is |
+//! | Attached | CfgDelta that may have waited while it was suspended | Detached | Close |
 //! | Attached | CfgDelta that does not fit | Detached | Close: a new Hello brings all |
 //! | Attached | CfgDelta with manifests | Attached | besides Declare, or Undeclared |
 //! | Attached | ViewDelta | Attached | SetViews, ViewAck, see [`super::views`] |
@@ -27,6 +28,7 @@
 
 mod beat;
 mod cfg;
+mod greeting;
 mod held;
 mod ordered;
 
@@ -38,16 +40,15 @@ use std::{
 use self::beat::Beats;
 use super::{
     PROTOCOL_VERSION,
-    admission_limiter::DEFER_MS_MAX,
     cached::CachedCfg,
-    frame::{Admitted, Below, Frame, Hello, Left, Refused, RefusedReason, Role, Welcome},
+    frame::{Admitted, Below, Frame, Hello, Left, Role, Welcome},
     orders::Taken,
     outbox::Outbox,
     pace::{Pace, Silence},
     views::ViewDelta,
 };
 use crate::{
-    fleet::order::{Holds, LookAt, Order, Recall},
+    fleet::order::{LookAt, Order, Recall},
     model::{
         dsc::Sighting,
         event::Event,
@@ -60,10 +61,6 @@ use crate::{
     plan::catalog::{Catalog, declared::digests},
     store::LEVEL,
 };
-
-/// How long after it attached a relay holds what belongs to nodes below it that do not come, in
-/// milliseconds.
-const SWEEP_MS: u64 = 10_000;
 
 /// Who the child is, for its Hellos.
 #[derive(Debug, Clone)]
@@ -170,6 +167,8 @@ pub struct Child {
     has_contact: bool,
     /// Where the parent of this session takes them.
     beats: Option<Beats>,
+    /// Until when frames of this session may be from before its process was suspended.
+    doubts_until: Millis,
     installation: Option<Installation>,
 }
 
@@ -198,6 +197,7 @@ impl Child {
             pace: Pace::NORMAL,
             has_contact: false,
             beats: None,
+            doubts_until: Millis::ZERO,
             installation: None,
             identity,
         }
@@ -337,6 +337,7 @@ impl Child {
 
     /// A frame came.
     pub fn receive(&mut self, frame: Frame, now: Millis) -> Vec<Effect> {
+        self.note_suspension(now);
         match (self.phase, frame) {
             (Phase::Greeting { since }, Frame::Welcome(welcome)) => {
                 self.orders.answered(since, now);
@@ -389,72 +390,11 @@ impl Child {
         vec![Effect::Close(why)]
     }
 
-    fn welcomed(&mut self, welcome: Welcome, now: Millis) -> Vec<Effect> {
-        if self.cluster != ClusterId::default() && self.cluster != welcome.cluster {
-            let (held, other) = (self.cluster, welcome.cluster);
-            return self.close(format!("it holds Cfg of cluster {held}, the parent of {other}"));
-        }
-        if welcome.cfg_epoch < self.cfg_epoch {
-            let (held, other) = (self.cfg_epoch, welcome.cfg_epoch);
-            return self.close(format!("it holds Cfg of epoch {held}, the parent of {other}"));
-        }
-        if welcome.cfg_epoch > self.cfg_epoch {
-            // Revisions of another line; the first delta of a session is all of Cfg.
-            self.cfg_epoch = welcome.cfg_epoch;
-            self.revision = Revision::default();
-        }
-        self.phase = Phase::Attached { silence: Silence::broken(now), beat: now };
-        self.lower.clear();
-        self.asked.clear();
-        self.sweep_at = (self.identity.role == Role::Relay).then(|| now.after_ms(SWEEP_MS));
-        self.cluster = welcome.cluster;
-        self.uid = welcome.uid.or(self.uid);
-        self.answers = welcome.takes_answers;
-        self.beats = welcome.takes_beats.then(Beats::default);
-        if !welcome.takes_beats {
-            // It is of a release that hears of everybody every second.
-            self.pace = Pace::NORMAL;
-        }
-        let forgotten = welcome.spoken_ms > self.offered_ms;
-        let first = self.born.is_none();
-        self.born.get_or_insert(self.epoch);
-        let mut effects = vec![Effect::Attached(welcome)];
-        if self.identity.role.is_below() && (first || forgotten) {
-            effects.push(Effect::Reborn);
-        }
-        effects.push(Effect::SendAll);
-        if self.answers {
-            effects.extend(self.tell_answers(now));
-            let (node, attempts) = (self.identity.node.clone(), self.orders.open());
-            effects.push(Effect::Send(Frame::Holds(Holds { node, attempts })));
-        }
-        effects.extend(self.flush(now));
-        effects
-    }
-
-    fn refused(&mut self, refused: Refused) -> Vec<Effect> {
-        let mut effects = self.close(refused.text.clone());
-        match refused.reason {
-            RefusedReason::Epoch(floor) => self.epoch = self.epoch.max(floor),
-            RefusedReason::Gone => {
-                // It goes on saying the uid that was removed, so that it is not taken for a new
-                // node.
-                let uids = std::mem::take(&mut self.objects).all().map(|it| it.uid).collect();
-                effects.extend([Effect::DropCfg(uids), Effect::Gone]);
-            }
-            // Its lease would run out during a long wait.
-            RefusedReason::Busy(ms) if self.has_contact => {
-                effects.push(Effect::Defer(ms.min(DEFER_MS_MAX)));
-            }
-            RefusedReason::Busy(ms) => effects.push(Effect::Defer(ms)),
-            RefusedReason::Taken => effects.push(Effect::Taken(refused.text)),
-            RefusedReason::Version | RefusedReason::Cluster | RefusedReason::NotReady => {}
-        }
-        effects
-    }
-
     fn attached(&mut self, frame: Frame, now: Millis) -> Vec<Effect> {
         match frame {
+            Frame::CfgDelta(_) if now < self.doubts_until => {
+                self.close("this process was suspended, so the Cfg may be outdated".to_owned())
+            }
             Frame::CfgDelta(delta) => self.cfg_delta(delta),
             Frame::DscAck { seq } => {
                 self.outbox.acknowledge(seq, now);

@@ -79,6 +79,11 @@ impl Silence {
         Self { since: now, looked: now }
     }
 
+    /// How long this end has neither heard anything nor looked at the time.
+    pub(super) fn unwatched_ms(self, now: Millis) -> u64 {
+        now.since_ms(self.looked)
+    }
+
     /// Whether the other end has missed a heartbeat.
     pub(super) fn is_long(self, now: Millis, pace: Pace) -> bool {
         now.since_ms(self.since) > pace.heartbeat_ms() * 3 / 2

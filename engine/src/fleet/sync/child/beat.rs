@@ -47,9 +47,21 @@ impl Child {
         if self.identity.role == Role::Relay { self.pace } else { self.present_pace() }
     }
 
+    /// Notices that its process has not run for long. A write that has waited in the socket
+    /// meanwhile may have been taken back since.
+    pub(super) fn note_suspension(&mut self, now: Millis) {
+        let dead_after_ms = self.patience().dead_after_ms();
+        if let Phase::Attached { silence, .. } = self.phase
+            && silence.unwatched_ms(now) > 2 * dead_after_ms
+        {
+            self.doubts_until = now.after_ms(DEAD_AFTER_MS);
+        }
+    }
+
     /// Handles timeouts and heartbeats. Call it as [`Child::next_tick_ms`] says, and at least every
     /// [`BATCH_MS`](crate::fleet::sync::BATCH_MS) while something waits.
     pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+        self.note_suspension(now);
         let (pace, patience) = (self.present_pace(), self.patience());
         // A busy parent says so only after it has missed a heartbeat.
         let stalled_ms = STALLED_AFTER_MS.max(patience.dead_after_ms());

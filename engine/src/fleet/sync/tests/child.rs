@@ -215,6 +215,24 @@ fn what_comes_after_the_end_is_not_listened_to() {
 }
 
 #[test]
+fn cfg_that_has_waited_for_a_suspended_child_is_not_taken() {
+    for (pause_ms, ticks_first, is_taken) in
+        [(6_000, false, true), (6_001, false, false), (6_001, true, false)]
+    {
+        let (mut child, now) = (attached(), NOW.after_ms(pause_ms));
+        if ticks_first {
+            child.tick(now);
+        }
+        child.receive(Frame::Ping, now);
+        child.receive(whole(2, 9, &[1]), now);
+        assert_eq!(
+            (child.revision() == Revision::new(9), child.is_attached()),
+            (is_taken, is_taken)
+        );
+    }
+}
+
+#[test]
 fn the_first_cfg_of_a_session_is_all_of_it() {
     let mut child = Child::new(identity(), CLUSTER, vec![object(1, 1), object(2, 1)]);
     child.connected(NOW);
