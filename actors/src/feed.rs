@@ -87,6 +87,10 @@ pub(crate) async fn start(options: FeedOptions) -> Peers {
 /// later ones. Otherwise its node would enforce each of them, and stop services or run commands.
 async fn feed(options: FeedOptions, mut commits: Batches, is_known: bool) {
     if !is_known {
+        tracing::warn!(
+            "this member is behind the log; it manages its own node only after it has caught up, \
+             which needs a quorum"
+        );
         options.quorum.catch_up().await;
         reread(&options).await;
     }
@@ -175,6 +179,11 @@ async fn upkeep(options: FeedOptions, peers: Peers) {
             && let Err(error) = declare(&options, Store::to_bring).await
         {
             tracing::warn!(%error, "the modules' manifests are not declared");
+        }
+        // While it has no Cfg, its node is not managed. If it attached, its last status would count.
+        let is_fed = options.state.read(|fleet| fleet.revision().get() > 0);
+        if !is_fed.await.unwrap_or_default() {
+            continue;
         }
         if status.leader.is_some() {
             if !leads && let Err(error) = declare(&options, Store::to_add_beside).await {

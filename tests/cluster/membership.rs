@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
+    edge::call,
     wait_until,
     writer::{Writers, registers},
 };
@@ -122,6 +123,45 @@ async fn a_member_that_was_suspended_does_not_enforce_the_writes_that_waited_for
     cluster.edge_of("m1")?.patch("m3", &json!({"vars": {"round": 1}})).await?;
     cluster.converged(&["m3"], PATIENCE).await?;
     assert!(!trace.exists());
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leaf_that_was_suspended_does_not_enforce_a_write_that_waited_for_it() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let (trace, edge) = (cluster.folder().join("trace"), cluster.edge()?);
+    cluster.converged(&["n1"], PATIENCE).await?;
+    cluster.pause("n1")?;
+    edge.patch("n1", &json!({"execs": {"once": {"state": "DONE", "apply": ["touch", trace]}}}))
+        .await?;
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    edge.patch("n1", &json!({"execs": null})).await?;
+    cluster.resume("n1")?;
+    cluster.converged(&["n1"], PATIENCE).await?;
+    assert!(!trace.exists());
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_of_a_member_is_down_until_that_has_caught_up() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(5, 0)).await?;
+    cluster.kill9("m5")?;
+    cluster.linked(&["m5"], "DOWN", PATIENCE).await?;
+    for member in ["m2", "m3", "m4"] {
+        cluster.kill9(member)?;
+    }
+    // As after a crash in the middle of catching up. Without a quorum, that cannot end.
+    std::fs::write(cluster.data("m5")?.join("raft/behind"), "")?;
+    cluster.start_node("m5")?;
+    wait_until("m5 answers", PATIENCE, async || cluster.edge_of("m5")?.cluster().await).await?;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let seen = cluster.edge_of("m1")?.ask(call("GET", "/v1/nodes/m5?consistency=stale")?).await?;
+    assert_eq!(seen.body["dsc"]["link"], "DOWN", "{}", seen.body);
+    for member in ["m2", "m3", "m4"] {
+        cluster.start_node(member)?;
+    }
+    cluster.ready().await?;
+    cluster.converged(&["m5"], PATIENCE).await?;
     cluster.pass()
 }
 
