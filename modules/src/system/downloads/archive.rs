@@ -256,6 +256,10 @@ mod tests {
             .unwrap();
         assert_eq!(fs::read(at("copies/conf")).unwrap(), b"mine");
         assert!(!at("copies/same").exists());
+        fs::write(at("in/conf"), "edited").unwrap();
+        unpack(&[("conf", ""), ("file", ""), ("link", "file"), ("a/b/c", "")]).unwrap();
+        let copies = ["copies/conf", "copies/conf~"].map(|it| fs::read_to_string(at(it)).unwrap());
+        assert_eq!(copies, ["mine", "edited"]);
         unpack(&[("file/x", ""), ("link/x", ""), ("a", "")]).unwrap();
         assert!(at("in/link/x").is_file() && at("in/a").is_file());
         fs::write(at("in/file/theirs"), "").unwrap();

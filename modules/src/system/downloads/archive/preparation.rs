@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder, File, Metadata},
     io,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
@@ -61,18 +61,23 @@ impl Tree {
         Ok(true)
     }
 
-    /// Copies the files that Kraken has not unpacked, and that an archive would change.
+    /// Copies the files that an archive would change, unless they are as Kraken has unpacked them.
+    /// The copy of an edited file ends in `~`, so that the one from before Kraken stays.
     fn save_foreign(&self, archive: (&Path, usize), items: &Items, to: &Path) -> io::Result<()> {
         for entry in read(archive.0)?.entries()? {
             let entry = entry?;
             let Some(path) = stripped(&entry.path()?, archive.1)? else { continue };
-            if items.contains_key(&path) || !self.metadata(&path).is_some_and(|it| it.is_file()) {
+            let known = items.get(&path);
+            let is_foreign =
+                |now: &Metadata| now.is_file() && !known.is_some_and(|it| it.is_intact(now));
+            if !self.metadata(&path).as_ref().is_some_and(is_foreign) {
                 continue;
             }
             let (_folder, at) = self.locate(&path, None)?;
             let open = || -> io::Result<File> { target::open(&at, false) };
             if checksum(entry)? != checksum(open()?)? {
-                let copy = to.join(&path);
+                let mut copy = to.join(&path);
+                copy.as_mut_os_string().push(if known.is_some() { "~" } else { "" });
                 DirBuilder::new().recursive(true).mode(0o700).create(copy.with_file_name(""))?;
                 let new = Fresh::tagged(&copy, "copy", b"")?;
                 io::copy(&mut open()?, &mut new.file())?;
