@@ -266,6 +266,16 @@ file_becomes_line() {
   settles "lines: {l: {path: $PWD/made, match: ^b=, line: b=2}}"
   [[ $(<made) = b=2 ]]
 
+  # A resource that only observes a created file does not keep it.
+  kraken set profile/edits mode=observe
+  kraken set profile/edits node/files/seen/{path="$PWD/created",content=a}
+  before=$(revision)
+  settles "files: {other: {path: $PWD/created, content: a}}"
+  [[ -e created ]]
+  kraken rollback "$before" --all
+  converged n1
+  [[ ! -e created ]]
+
   # In Ansible's dialect, only a new file with a secret becomes private.
   printf hunter2 | kraken secret set db
   install -m 640 /dev/null old

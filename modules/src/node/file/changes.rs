@@ -250,10 +250,11 @@ impl Keeper {
         }
     }
 
-    /// The paths at which the node is to have a file.
+    /// The paths at which the node enforces a file.
     fn present_paths(&self, object: &ObjectView) -> BTreeSet<PathBuf> {
         let all = names(&object.cfg, TOP).into_iter().flat_map(Name::new);
         all.filter(|it| object.cfg_text(&format!("{TOP}/{it}/state")) == Some("PRESENT"))
+            .filter(|it| !resource::is_observed(&object.cfg, &format!("{TOP}/{it}/")))
             .flat_map(|it| place(&self.node, &it, &object.cfg, self.folder.root()))
             .chain(resource::edited_paths(&object.cfg).into_iter().map(PathBuf::from))
             .collect()
@@ -267,8 +268,14 @@ impl Keeper {
         outcomes: &mut [Outcome],
     ) -> Vec<usize> {
         let (keeper, syncs) = (self.clone(), targets.len() < SYNC_TOGETHER_MIN);
-        let stage = move |_: &Path, it: Arc<Target>| {
-            keeper.folder.stage(&keeper.node, &it.name, &it.cfg, syncs)
+        let stage = move |at: &Path, it: Arc<Target>| {
+            let stage = || keeper.folder.stage(&keeper.node, &it.name, &it.cfg, syncs);
+            // A directory has no temporary name, so this step creates it.
+            if it.cfg.is_true(&(it.prefix() + "directory")) {
+                keeper.folder.announced(&it, at, stage)
+            } else {
+                stage()
+            }
         };
         let results = self
             .mounts
