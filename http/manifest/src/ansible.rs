@@ -126,18 +126,26 @@ fn plays(loader: &mut Loader, file: &Path, depth: usize) -> Result<Vec<(PathBuf,
     Ok(all)
 }
 
-/// The variables that `ansible.cfg` defines. Fails for a setting that changes what tasks mean.
-fn configured(files: &[PathBuf]) -> Result<Yaml, String> {
-    let mut variables = Yaml::map([("ansible_check_mode", false.into())]);
-    let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(variables) };
+/// What each play gets from Ansible itself and from `ansible.cfg`.
+struct Given {
+    variables: Yaml,
+    keywords: Yaml,
+}
+
+/// Reads `ansible.cfg`. Fails for a setting that changes what tasks mean.
+fn configured(files: &[PathBuf]) -> Result<Given, String> {
+    let variables = Yaml::map([("ansible_check_mode", false.into())]);
+    let mut given = Given { variables, keywords: Yaml::default() };
+    let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(given) };
     for (line, text) in (1..).zip(loader::read_text(file)?.lines()) {
         let Some((key, value)) = text.split_once(['=', ':']) else { continue };
         let (key, value) = (key.trim(), value.split(" ;").next().unwrap_or_default().trim());
         let flag = Yaml::from(value).flag();
         match key {
             "ansible_managed" if !value.contains(['{', '%', '"', '\'']) => {
-                variables.set(key, value.into());
+                given.variables.set(key, value.into());
             }
+            "become" | "become_user" | "remote_user" => given.keywords.set(key, value.into()),
             "hash_behaviour" if value == "replace" => {}
             "private_role_vars" if flag == Some(false) => {}
             "error_on_undefined_vars" if flag == Some(true) => {}
@@ -154,7 +162,7 @@ fn configured(files: &[PathBuf]) -> Result<Yaml, String> {
             _ => {}
         }
     }
-    Ok(variables)
+    Ok(given)
 }
 
 /// Translates a playbook for an inventory. Native resources are checked against the catalog.

@@ -52,9 +52,10 @@ END
 - hosts: web
   roles: [r]
   tasks:
-    - {name: d, copy: {dest: "@/d", content: d}, notify: [same, topic]}
+    - {name: d, file: {path: "@/d", state: directory}, notify: [same, topic]}
   handlers:
     - {name: same, shell: "echo play-same >>@/log"}
+    - {name: same, shell: "echo play-second >>@/log"}
     - {name: dup, shell: "echo play-dup >>@/log", listen: topic}
 END
   kraken apply -f first
@@ -88,4 +89,35 @@ END
   grep -E 'VERBOSE: .True.' second/second-web.yaml
   says "module: file*WORD: *proxy" cat second/second-web.yaml
   fails only_imported_playbook kraken apply -f second
+
+  import_as third --vault-names <<'END'
+- hosts: web
+  serial: 1
+  remote_user: deploy
+  tasks:
+    - copy: {src: motd, dest: "@/new/", owner: daemon}
+    - template: {src: motd, dest: "@/whole"}
+    - replace: {path: "@/whole", regexp: c, replace: d}
+    - {group: {name: ops}, connection: local}
+    - user: {name: ops}
+    - group_by: {key: late}
+    - {copy: {dest: "@/late", content: a}, when: "'late' in group_names"}
+END
+  while read -r expected; do
+    says "third.yml:$expected" cat third/leftovers.txt
+  done <<'END'
+1: serial is dropped
+5: without `become`, Ansible runs it as the login user
+5: copy: missing parents do not get its owner
+7: replace: it changes what third.yml:6 has set
+8: Ansible runs this on the controller
+9: user: only a new user gets a home directory; its primary group
+11: copy: it depends on group_names
+END
+  printf '[privilege_escalation]\nbecome = True\n' >ansible.cfg
+  import_as fourth --vault-names <<<'[{hosts: web, tasks: [{copy: {dest: "@/a", content: a}}]}]'
+  not grep 'as root' fourth/leftovers.txt
+  echo 'become_user = daemon' >>ansible.cfg
+  import_as fifth --vault-names <<<'[{hosts: web, tasks: [{copy: {dest: "@/a", content: a}}]}]'
+  grep 'user: daemon' fifth/fifth-web.yaml
 }

@@ -54,8 +54,8 @@ impl Walk<'_> {
         }
     }
 
-    /// The handlers that a name reaches: the last of that name, and those that listen to it. Of
-    /// listeners with one name, only the last counts.
+    /// The handlers that a name reaches: the first of that name in the last file that has one, and
+    /// those that listen to it. Of listeners with one name, only the last counts.
     fn reached(&self, name: &Yaml) -> Vec<usize> {
         let wanted = self.constant(name);
         let is_named = |it: &Yaml| {
@@ -65,10 +65,12 @@ impl Walk<'_> {
                     && self.constant(it) == wanted
         };
         let all = || self.play.handlers.iter().enumerate();
-        let named = all().rev().find(|(_, (task, context))| {
+        let has_name = |(_, (task, context)): &(usize, &(Task, Context))| {
             let role = context.role.as_ref().map(|it| format!("{} : {}", it.name, task.title()));
             task.written.get("name").is_some_and(is_named) || role.is_some() && role == wanted
-        });
+        };
+        let file = all().rev().find(has_name).map(|it| &it.1.1.file);
+        let named = all().filter(has_name).find(|it| Some(&it.1.1.file) == file);
         let listens = |task: &Task| {
             task.written.get("listen").is_some_and(|it| it.listed().iter().any(is_named))
         };

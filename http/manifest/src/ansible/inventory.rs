@@ -20,6 +20,8 @@ const CREDENTIALS: [&str; 4] = ["_pass", "_password", "_private_key", "_passphra
 
 #[derive(Default)]
 struct Group {
+    /// How many groups the inventory has named before it.
+    rank: usize,
     hosts: Vec<String>,
     children: Vec<String>,
     variables: Yaml,
@@ -161,7 +163,7 @@ impl Inventory {
 
     fn read_group(&mut self, name: &str, group: &Yaml, file: &Path) -> Result<(), String> {
         let error = |at: &Yaml, why: String| Remark::new(file, at.line, why).to_string();
-        self.groups.entry(name.to_owned()).or_default();
+        self.group(name);
         for (key, section) in group.entries() {
             let entries = match &section.kind {
                 Kind::Map(all) => all.clone(),
@@ -194,13 +196,29 @@ impl Inventory {
         Ok(())
     }
 
+    /// A group, which is created if it is new.
+    fn group(&mut self, name: &str) -> &mut Group {
+        let rank = self.groups.len();
+        self.groups.entry(name.to_owned()).or_insert_with(|| Group { rank, ..Group::default() })
+    }
+
+    /// Makes the groups without a parent children of `all`, in Ansible's order.
+    fn adopt_top_groups(&mut self) {
+        self.group("all").children.insert(0, "ungrouped".to_owned());
+        let children: BTreeSet<&String> =
+            self.groups.values().flat_map(|it| &it.children).collect();
+        let top = self.groups.iter().filter(|it| it.0 != "all" && !children.contains(it.0));
+        let top: BTreeMap<usize, String> = top.map(|it| (it.1.rank, it.0.clone())).collect();
+        self.group("all").children.extend(top.into_values());
+    }
+
     fn set_variable(&mut self, group: &str, name: &str, value: Yaml) {
-        self.groups.entry(group.to_owned()).or_default().variables.set(name, value);
+        self.group(group).variables.set(name, value);
     }
 
     fn add_child(&mut self, group: &str, child: &str) {
-        self.groups.entry(child.to_owned()).or_default();
-        self.groups.entry(group.to_owned()).or_default().children.push(child.to_owned());
+        self.group(child);
+        self.group(group).children.push(child.to_owned());
     }
 
     /// Adds the hosts of a pattern such as `web[01:20]:2222`.
@@ -217,7 +235,7 @@ impl Inventory {
                 own.set("ansible_port", Kind::Int(port).into());
             }
             extend(own, variables);
-            self.groups.entry(group.to_owned()).or_default().hosts.push(host);
+            self.group(group).hosts.push(host);
         }
         Ok(())
     }
@@ -227,9 +245,10 @@ impl Inventory {
         let named = self.groups.iter().filter(|it| !matches!(&**it.0, "all" | "ungrouped"));
         let grouped: BTreeSet<&String> = named.flat_map(|it| &it.1.hosts).collect();
         let ungrouped = self.hosts.iter().filter(|it| !grouped.contains(it)).cloned().collect();
-        self.groups.entry("ungrouped".to_owned()).or_default().hosts = ungrouped;
+        self.group("ungrouped").hosts = ungrouped;
+        self.adopt_top_groups();
         let mut depths = BTreeMap::<&str, usize>::new();
-        for name in self.groups.keys().filter(|it| *it != "all") {
+        for name in self.groups.keys() {
             Name::new(format!("group.{name}")).map_err(|why| format!("{why}; rename the group"))?;
             let (mut level, mut hosts, mut seen) = (vec![name], Vec::new(), BTreeSet::new());
             for depth in 1.. {
@@ -252,7 +271,6 @@ impl Inventory {
             }
             self.members.insert(name.clone(), hosts);
         }
-        self.members.insert("all".to_owned(), self.hosts.clone());
         for (group, host) in
             self.members.iter().flat_map(|it| it.1.iter().map(move |host| (it.0, host)))
         {

@@ -309,11 +309,8 @@ impl Rest<'_> {
 
     fn content(&mut self, source: Option<(&str, Yaml)>) -> Option<Draft> {
         let (mut path, name) = (self.path("dest")?, self.take("src"));
-        let is_declared = self.play.resources.iter().any(|it| {
-            it.draft.settings.get("directory").is_some()
-                && it.draft.settings.get("path") == Some(&path)
-                && it.items.is_none()
-        });
+        let is_declared = self.is_declared_directory(&path);
+        let creates_folder = !is_declared && path.as_str().is_some_and(|it| it.ends_with('/'));
         if let Some(folder) = path.as_str().filter(|it| it.ends_with('/') || is_declared) {
             path = format!(
                 "{}/{}",
@@ -337,7 +334,20 @@ impl Rest<'_> {
             self.assume(key, |it| it.flag() == Some(false));
         }
         self.attributes(&mut draft);
+        let owner = draft.settings.get("owner");
+        let is_root = owner.is_none_or(|it| matches!(it.as_str(), Some("root" | "root:root")));
+        draft.warning =
+            (creates_folder && !is_root).then_some("missing parents do not get its owner");
         self.check(&mut draft).map(|()| draft)
+    }
+
+    /// Whether an earlier task creates a directory at a path.
+    fn is_declared_directory(&self, path: &Yaml) -> bool {
+        self.play.resources.iter().any(|it| {
+            it.draft.settings.get("directory").is_some()
+                && it.draft.settings.get("path") == Some(path)
+                && it.items.is_none()
+        })
     }
 
     fn file(&mut self) -> Option<Draft> {
@@ -368,7 +378,7 @@ impl Rest<'_> {
     fn download(&mut self) -> Option<Draft> {
         let checksum = self.take("checksum")?;
         let digits = checksum.as_str()?.strip_prefix("sha256:")?.into();
-        let path = self.path("dest")?;
+        let path = self.path("dest").filter(|it| !self.is_declared_directory(it))?;
         self.assumed.push((path.clone(), |it| it.as_str().is_some_and(|it| !it.ends_with('/'))));
         let mut draft = Draft::new(
             "downloads",
@@ -406,6 +416,16 @@ impl Rest<'_> {
             None => it,
         });
         draft.put(if appends { "addGroups" } else { "groups" }, groups);
+        let mut earlier = self.play.resources.iter().map(|it| &it.draft);
+        let has_namesake = draft.settings.get("group").is_none()
+            && earlier.any(|it| it.kind == "userGroups" && it.key == draft.key);
+        let is_present = draft.settings.get("state").is_none_or(Yaml::is_template);
+        draft.warning = is_present.then_some(if has_namesake {
+            "only a new user gets a home directory; its primary group is the one of its name, \
+             where Ansible takes `users`"
+        } else {
+            "only a new user gets a home directory; for an existing one, declare that in `files`"
+        });
         Some(draft)
     }
 }

@@ -48,6 +48,8 @@ pub(super) struct Play {
     pub(super) missing: Vec<(PathBuf, u64)>,
     /// Why no further task can be translated.
     pub(super) end: Option<String>,
+    /// Whether a warning has said that its tasks now run as root.
+    pub(super) has_warned_of_user: bool,
     /// How many scopes and helper variables it has.
     pub(super) counter: usize,
 }

@@ -26,6 +26,8 @@ const IDENTITIES: [(&str, &[&str]); 7] = [
     ("iniKeys", &["path", "section", "key"]),
 ];
 const CONTENTS: [&str; 5] = ["content", "source", "templateFile", "url", "link"];
+/// Ansible's modules that change a part of a file.
+const EDITING_MODULES: [&str; 5] = ["replace", "lineinfile", "blockinfile", "ini_file", "xml"];
 
 /// What a resource gives for one sample.
 pub(super) struct Instance {
@@ -63,6 +65,22 @@ fn replaces_line(one: &Yaml, other: &Yaml) -> bool {
     let is_hit = pattern.zip(kept).is_some_and(|(pattern, line)| pattern.is_match(line.as_bytes()));
     let is_same = is_present(one) && one.get("line") == other.get("line");
     !is_same && (is_hit || is_present(other) && one.get("match") == other.get("match"))
+}
+
+/// The file of an instance, and whether it gives all of its content, if it changes that.
+fn edited_file<'a>(kind: &str, settings: &'a Yaml) -> Option<(&'a Yaml, bool)> {
+    if kind != "ansible" {
+        let is_whole = CONTENTS.iter().any(|it| *it != "link" && settings.get(it).is_some());
+        return settings
+            .get("path")
+            .filter(|_| is_whole || EDIT_TYPES.contains(&kind))
+            .zip(Some(is_whole));
+    }
+    let (module, args) =
+        (settings.get("module")?.as_str()?.rsplit('.').next()?, settings.get("args")?);
+    let is_whole = module == "copy" && args.get("force").and_then(Yaml::flag) != Some(false);
+    let path = ["path", "dest", "destfile", "name"].into_iter().find_map(|it| args.get(it));
+    path.filter(|_| is_whole || EDITING_MODULES.contains(&module)).zip(Some(is_whole))
 }
 
 impl Resource {
@@ -136,7 +154,15 @@ impl Resource {
         let is_related = kind == their_kind || has_path(self) && has_path(other);
         let has_same_key =
             kind == their_kind && self.draft.key.is_some() && self.draft.key == other.draft.key;
-        if has_same_key || is_related && self.pairs(other).any(clash) {
+        let overwrites = |(ours, theirs)| {
+            let both = edited_file(kind, ours).zip(edited_file(their_kind, theirs));
+            both.is_some_and(|(ours, theirs)| ours.0 == theirs.0 && ours.1 != theirs.1)
+        };
+        let has_module = [kind, their_kind].contains(&"ansible");
+        if has_same_key
+            || is_related && self.pairs(other).any(clash)
+            || has_module && self.pairs(other).any(overwrites)
+        {
             let (file, line) = &other.origin;
             return Err(format!(
                 "it changes what {}:{line} has set; make them one task",

@@ -55,6 +55,8 @@ pub(super) struct Context {
     pub(super) environment: Yaml,
     pub(super) user: Option<Yaml>,
     pub(super) becomes: bool,
+    /// The `remote_user`.
+    pub(super) login: Option<Yaml>,
     /// Whether `no_log` is set, and whether `diff` is false.
     pub(super) hides: [bool; 2],
     pub(super) notify: Vec<Yaml>,
@@ -230,6 +232,7 @@ impl Context {
             *hides = written.get(key).map_or(*hides, |it| it.flag() != Some(shows));
         }
         self.user = written.get("become_user").cloned().or(self.user.take());
+        self.login = written.get("remote_user").cloned().or(self.login.take());
         self.environments.extend_from_slice(listed("environment"));
         let is_set = |key| written.get(key).is_some_and(|it| it.flag() != Some(false));
         if let Some((_, why)) = OBSTACLES.iter().find(|it| is_set(it.0)) {

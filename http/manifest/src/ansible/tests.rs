@@ -59,6 +59,12 @@ fn both_formats_of_an_inventory_have_ansibles_precedence() {
 }
 
 #[test]
+fn the_group_all_has_its_hosts_by_depth() {
+    let read = inventory(&[("hosts", "a\n[web]\nb\n[db]\nc\n[all]\nd\n[lab:children]\nweb\n")]);
+    assert_eq!(read.unwrap().members["all"], ["d", "a", "c", "b"]);
+}
+
+#[test]
 fn a_mistake_in_an_inventory_names_its_line() {
     for (text, expected) in [
         ("[web]\nw[1-3]\n", "hosts:2: w[1-3] has an invalid range"),

@@ -1,6 +1,7 @@
 //! Follows a play through its roles, blocks and tasks, in the order in which Ansible runs them.
 
 mod environment;
+mod execution;
 mod facts;
 mod includes;
 mod roles;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 pub(super) use self::sources::HEADER_OPTIONS;
 use super::{
-    INCLUDE_DEPTH_MAX, Translation,
+    Given, INCLUDE_DEPTH_MAX, Translation,
     inventory::Inventory,
     loader::Loader,
     play::{Play, Reads},
@@ -51,13 +52,13 @@ fn guards(context: &Context) -> Vec<String> {
 }
 
 impl Walk<'_> {
-    /// `given` has the variables that Ansible itself defines.
-    pub(super) fn run(mut self, file: &Path, written: &Yaml, given: &Yaml) -> Play {
+    pub(super) fn run(mut self, file: &Path, written: &Yaml, given: &Given) -> Play {
         let outer =
             Context { file: file.to_owned(), top: file.with_file_name(""), ..Context::default() };
-        let context = outer.enter(&mut self.play, written);
+        let context = outer.enter(&mut self.play, &given.keywords).enter(&mut self.play, written);
+        self.warn_of_keywords(written, &context);
         let listed = |key| written.get(key).map_or(&[][..], Yaml::listed);
-        self.define(given, Level::Default, None, None);
+        self.define(&given.variables, Level::Default, None, None);
         for it in listed("vars") {
             self.define(it, Level::Play, None, None);
         }
@@ -242,6 +243,7 @@ impl Walk<'_> {
     }
 
     fn block_or_task(&mut self, written: &Yaml, context: &Context) {
+        self.warn_of_keywords(written, context);
         if written.get("block").is_some() {
             for part in ["block", "rescue", "always"].into_iter().filter_map(|it| written.get(it)) {
                 self.tasks(part.items(), context);
@@ -322,6 +324,9 @@ impl Walk<'_> {
             }
             "add_host" | "group_by" => {
                 self.leave(context, written, "it changes the inventory; use labels");
+                for name in ["groups", "group_names"] {
+                    self.set_unknown(name, format!("is changed at {here}"));
+                }
             }
             _ if is_check
                 || QUERIES.split_whitespace().any(|it| it == module)

@@ -123,7 +123,7 @@ pub(super) fn read(inventory: &mut Inventory, text: &str) -> Result<(), (u64, St
                 if !matches!(section.1, "hosts" | "vars" | "children") {
                     return Err((number, format!("[{header}] must end in :vars or :children")));
                 }
-                inventory.groups.entry(section.0.to_owned()).or_default();
+                inventory.group(section.0);
             }
             None => read_line(inventory, section, line).map_err(|why| (number, why))?,
         }

@@ -164,6 +164,9 @@ impl Walk<'_> {
             resource.place(task, &context, self.earlier.iter().chain([&self.play]));
             self.play.resources.push(resource);
         }
+        if is_root && first.is_some() {
+            self.warn_of_user(&task.written, &context);
+        }
         if task.ignores_errors() {
             self.warn(
                 &context,
