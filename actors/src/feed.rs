@@ -180,7 +180,7 @@ async fn upkeep(options: FeedOptions, peers: Peers) {
         {
             tracing::warn!(%error, "the modules' manifests are not declared");
         }
-        // While it has no Cfg, its node is not managed. If it attached, its last status would count.
+        // Without Cfg it manages nothing, but attaching would make its last status count.
         let is_fed = options.state.read(|fleet| fleet.revision().get() > 0);
         if !is_fed.await.unwrap_or_default() {
             continue;
