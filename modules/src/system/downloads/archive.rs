@@ -196,7 +196,10 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use super::{preparation::UNPACKED_ENTRIES_MAX, *};
+    use super::{
+        preparation::{EDITS_MAX, UNPACKED_ENTRIES_MAX},
+        *,
+    };
 
     /// Writes an archive of names, each with the target of a link or with nothing.
     fn pack<'a>(at: &Path, entries: impl IntoIterator<Item = (&'a str, &'a str)>) {
@@ -256,10 +259,16 @@ mod tests {
             .unwrap();
         assert_eq!(fs::read(at("copies/conf")).unwrap(), b"mine");
         assert!(!at("copies/same").exists());
-        fs::write(at("in/conf"), "edited").unwrap();
-        unpack(&[("conf", ""), ("file", ""), ("link", "file"), ("a/b/c", "")]).unwrap();
-        let copies = ["copies/conf", "copies/conf~"].map(|it| fs::read_to_string(at(it)).unwrap());
-        assert_eq!(copies, ["mine", "edited"]);
+        for number in 1..=EDITS_MAX + 1 {
+            fs::write(at("in/conf"), format!("edit {number}")).unwrap();
+            unpack(&[("conf", ""), ("file", ""), ("link", "file"), ("a/b/c", "")]).unwrap();
+        }
+        let copies = ["copies/conf", "copies.edited/2/conf", "copies.edited/9/conf"];
+        assert_eq!(
+            copies.map(|it| fs::read_to_string(at(it)).unwrap()),
+            ["mine", "edit 2", "edit 9"]
+        );
+        assert!(!at("copies.edited/1").exists());
         unpack(&[("file/x", ""), ("link/x", ""), ("a", "")]).unwrap();
         assert!(at("in/link/x").is_file() && at("in/a").is_file());
         fs::write(at("in/file/theirs"), "").unwrap();

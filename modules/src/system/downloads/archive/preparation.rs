@@ -19,6 +19,8 @@ use crate::system::{
 
 /// Most entries of an archive.
 pub(super) const UNPACKED_ENTRIES_MAX: usize = 100_000;
+/// For how many of the latest unpackings the edited files are kept.
+pub(super) const EDITS_MAX: u64 = 8;
 
 /// The paths that an archive needs, and whether each is a directory.
 type Layout = BTreeMap<PathBuf, bool>;
@@ -62,8 +64,12 @@ impl Tree {
     }
 
     /// Copies the files that an archive would change, unless they are as Kraken has unpacked them.
-    /// The copy of an edited file ends in `~`, so that the one from before Kraken stays.
+    /// Edited files go to a numbered folder beside `to`, so that no earlier copy is replaced.
     fn save_foreign(&self, archive: (&Path, usize), items: &Items, to: &Path) -> io::Result<()> {
+        let edited = to.with_extension("edited");
+        let names = fs::read_dir(&edited).into_iter().flatten().flatten().map(|it| it.file_name());
+        let last = names.filter_map(|it| it.to_str()?.parse::<u64>().ok()).max().unwrap_or(0);
+        let edits = edited.join((last + 1).to_string());
         for entry in read(archive.0)?.entries()? {
             let entry = entry?;
             let Some(path) = stripped(&entry.path()?, archive.1)? else { continue };
@@ -76,14 +82,16 @@ impl Tree {
             let (_folder, at) = self.locate(&path, None)?;
             let open = || -> io::Result<File> { target::open(&at, false) };
             if checksum(entry)? != checksum(open()?)? {
-                let mut copy = to.join(&path);
-                copy.as_mut_os_string().push(if known.is_some() { "~" } else { "" });
+                let copy = if known.is_some() { edits.join(&path) } else { to.join(&path) };
                 DirBuilder::new().recursive(true).mode(0o700).create(copy.with_file_name(""))?;
                 let new = Fresh::tagged(&copy, "copy", b"")?;
                 io::copy(&mut open()?, &mut new.file())?;
                 copy_attributes(&open()?, new.file())?;
                 new.place(&copy)?;
             }
+        }
+        if let Some(oldest) = (last + 1).checked_sub(EDITS_MAX).filter(|_| edits.exists()) {
+            target::found(fs::remove_dir_all(edited.join(oldest.to_string())))?;
         }
         Ok(())
     }
