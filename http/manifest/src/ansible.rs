@@ -137,7 +137,11 @@ fn configured(files: &[PathBuf]) -> Result<Given, String> {
     let variables = Yaml::map([("ansible_check_mode", false.into())]);
     let mut given = Given { variables, keywords: Yaml::default() };
     let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(given) };
+    let mut is_escalation = false;
     for (line, text) in (1..).zip(loader::read_text(file)?.lines()) {
+        if text.starts_with('[') {
+            is_escalation = text.starts_with("[privilege_escalation]");
+        }
         let Some((key, value)) = text.split_once(['=', ':']) else { continue };
         let (key, value) = (key.trim(), value.split(" ;").next().unwrap_or_default().trim());
         let flag = Yaml::from(value).flag();
@@ -145,7 +149,8 @@ fn configured(files: &[PathBuf]) -> Result<Given, String> {
             "ansible_managed" if !value.contains(['{', '%', '"', '\'']) => {
                 given.variables.set(key, value.into());
             }
-            "become" | "become_user" | "remote_user" => given.keywords.set(key, value.into()),
+            "become" | "become_user" if is_escalation => given.keywords.set(key, value.into()),
+            "remote_user" => given.keywords.set(key, value.into()),
             "hash_behaviour" if value == "replace" => {}
             "private_role_vars" if flag == Some(false) => {}
             "error_on_undefined_vars" if flag == Some(true) => {}

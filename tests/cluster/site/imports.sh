@@ -57,6 +57,7 @@ END
     - {name: same, shell: "echo play-same >>@/log"}
     - {name: same, shell: "echo play-second >>@/log"}
     - {name: dup, shell: "echo play-dup >>@/log", listen: topic}
+    - {name: dup, shell: "echo play-dup-second >>@/log", listen: topic}
 END
   kraken apply -f first
   converged n1
@@ -112,7 +113,7 @@ END
 7: replace: it changes what third.yml:6 has set
 8: Ansible runs this on the controller
 9: user: only a new user gets a home directory; its primary group
-11: copy: it depends on group_names
+11: copy: it may depend on the groups of third.yml:10
 END
   printf '[privilege_escalation]\nbecome = True\n' >ansible.cfg
   import_as fourth --vault-names <<<'[{hosts: web, tasks: [{copy: {dest: "@/a", content: a}}]}]'

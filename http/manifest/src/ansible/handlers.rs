@@ -1,6 +1,6 @@
 //! Links resources with the handlers that their tasks notify.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Remark, Translation,
@@ -54,8 +54,8 @@ impl Walk<'_> {
         }
     }
 
-    /// The handlers that a name reaches: the first of that name in the last file that has one, and
-    /// those that listen to it. Of listeners with one name, only the last counts.
+    /// The handlers that a name reaches: one of that name, and those that listen to it. Of several
+    /// with one name, only the first in the last role or play that has one counts.
     fn reached(&self, name: &Yaml) -> Vec<usize> {
         let wanted = self.constant(name);
         let is_named = |it: &Yaml| {
@@ -64,25 +64,21 @@ impl Walk<'_> {
                     && it.is_template() | name.is_template()
                     && self.constant(it) == wanted
         };
-        let all = || self.play.handlers.iter().enumerate();
-        let has_name = |(_, (task, context)): &(usize, &(Task, Context))| {
-            let role = context.role.as_ref().map(|it| format!("{} : {}", it.name, task.title()));
-            task.written.get("name").is_some_and(is_named) || role.is_some() && role == wanted
-        };
-        let file = all().rev().find(has_name).map(|it| &it.1.1.file);
-        let named = all().filter(has_name).find(|it| Some(&it.1.1.file) == file);
-        let listens = |task: &Task| {
+        let all: Vec<_> = self.play.handlers.iter().enumerate().collect();
+        let role = |context: &Context| context.role.as_ref().map(|it| it.name.clone());
+        let lists = all.chunk_by(|a, b| role(&a.1.1) == role(&b.1.1));
+        let by_precedence = || lists.clone().rev().flatten();
+        let named = by_precedence().find(|(_, (task, context))| {
+            let whole = role(context).map(|it| format!("{it} : {}", task.title()));
+            task.written.get("name").is_some_and(is_named) || whole.is_some() && whole == wanted
+        });
+        let mut seen = BTreeSet::new();
+        let listeners = by_precedence().filter(|(_, (task, _))| {
             task.written.get("listen").is_some_and(|it| it.listed().iter().any(is_named))
-        };
-        let listeners: Vec<_> = all().filter(|it| listens(&it.1.0)).collect();
-        let is_shadowed = |index: usize, task: &Task| {
-            let mut later = listeners.iter().filter(|it| it.0 > index);
-            let own = task.written.get("name").and_then(Yaml::literal);
-            own.is_some()
-                && later.any(|it| it.1.0.written.get("name").and_then(Yaml::literal) == own)
-        };
-        let listeners = listeners.iter().filter(|it| !is_shadowed(it.0, &it.1.0));
-        named.iter().chain(listeners).map(|it| it.0).collect()
+                && task.written.get("name").and_then(Yaml::literal).is_none_or(|it| seen.insert(it))
+        });
+        let listeners: BTreeSet<usize> = listeners.map(|it| it.0).collect();
+        named.map(|it| it.0).into_iter().chain(listeners).collect()
     }
 
     /// A restart or a reload of a unit that the play keeps running on all of its hosts. A unit

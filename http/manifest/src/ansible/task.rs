@@ -55,6 +55,8 @@ pub(super) struct Context {
     pub(super) environment: Yaml,
     pub(super) user: Option<Yaml>,
     pub(super) becomes: bool,
+    /// Whether `become` is computed.
+    pub(super) may_not_become: bool,
     /// The `remote_user`.
     pub(super) login: Option<Yaml>,
     /// Whether `no_log` is set, and whether `diff` is false.
@@ -227,6 +229,7 @@ impl Context {
         }
         self.notify.extend_from_slice(listed("notify"));
         self.becomes = written.get("become").map_or(self.becomes, |it| it.flag() != Some(false));
+        self.may_not_become = written.get("become").map_or(self.may_not_become, Yaml::is_template);
         for (hides, (key, shows)) in self.hides.iter_mut().zip([("no_log", false), ("diff", true)])
         {
             *hides = written.get(key).map_or(*hides, |it| it.flag() != Some(shows));

@@ -62,6 +62,8 @@ fn both_formats_of_an_inventory_have_ansibles_precedence() {
 fn the_group_all_has_its_hosts_by_depth() {
     let read = inventory(&[("hosts", "a\n[web]\nb\n[db]\nc\n[all]\nd\n[lab:children]\nweb\n")]);
     assert_eq!(read.unwrap().members["all"], ["d", "a", "c", "b"]);
+    let read = inventory(&[("hosts", "[lab:children]\nweb\ndb\n[db]\nc\n[web]\nb\n")]);
+    assert_eq!(read.unwrap().members["lab"], ["c", "b"], "in the order of their sections");
 }
 
 #[test]

@@ -324,8 +324,9 @@ impl Walk<'_> {
             }
             "add_host" | "group_by" => {
                 self.leave(context, written, "it changes the inventory; use labels");
-                for name in ["groups", "group_names"] {
-                    self.set_unknown(name, format!("is changed at {here}"));
+                self.set_unknown("groups", format!("is changed at {here}"));
+                if module == "group_by" {
+                    self.play.end.get_or_insert(format!("it may depend on the groups of {here}"));
                 }
             }
             _ if is_check

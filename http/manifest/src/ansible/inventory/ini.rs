@@ -111,9 +111,15 @@ fn read_line(
     )
 }
 
+fn is_word(text: &str) -> bool {
+    !text.contains([' ', '\t', '"', '\''])
+}
+
 /// An error has its line.
 pub(super) fn read(inventory: &mut Inventory, text: &str) -> Result<(), (u64, String)> {
     let mut section = ("ungrouped", "hosts");
+    // Ansible adds a child that has no section yet when that comes, which decides their order.
+    let mut pending = Vec::<(&str, &str)>::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         let code = line.split('#').next().unwrap_or_default().trim_end();
         match code.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
@@ -124,9 +130,20 @@ pub(super) fn read(inventory: &mut Inventory, text: &str) -> Result<(), (u64, St
                     return Err((number, format!("[{header}] must end in :vars or :children")));
                 }
                 inventory.group(section.0);
+                let is_defined = |it: &mut (&str, &str)| it.1 == section.0 && section.1 != "vars";
+                pending.extract_if(.., is_defined).for_each(|it| inventory.add_child(it.0, it.1));
+            }
+            None if section.1 == "children"
+                && is_word(code)
+                && !inventory.groups.contains_key(code) =>
+            {
+                pending.push((section.0, code));
             }
             None => read_line(inventory, section, line).map_err(|why| (number, why))?,
         }
+    }
+    for (group, child) in pending {
+        inventory.add_child(group, child);
     }
     Ok(())
 }

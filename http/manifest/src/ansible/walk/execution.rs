@@ -1,7 +1,10 @@
 //! Warns where Ansible runs tasks as another user, in another place or at another pace than Kraken.
 
 use super::Walk;
-use crate::ansible::{task::Context, yaml::Yaml};
+use crate::ansible::{
+    task::Context,
+    yaml::{Kind, Yaml},
+};
 
 /// The keywords that limit how many hosts change at a time, or may fail.
 const PACES: [&str; 4] = ["serial", "throttle", "max_fail_percentage", "any_errors_fatal"];
@@ -13,14 +16,15 @@ fn is_root(user: &Yaml) -> bool {
 impl Walk<'_> {
     /// Warns of the keywords of a play, a block or a task that no resource follows.
     pub(super) fn warn_of_keywords(&mut self, written: &Yaml, context: &Context) {
-        let is_set = |key: &&str| written.get(key).is_some_and(|it| it.flag() != Some(false));
+        let is_set = |key: &&str| written.get(key).is_some_and(|it| it.kind != Kind::Bool(false));
         for key in PACES.into_iter().filter(is_set) {
             let text = format!(
                 "{key} is dropped; all nodes change at once unless a policy has a staged rollout"
             );
             self.warn(context, written, text);
         }
-        if written.get("connection").and_then(Yaml::literal) == Some("local") {
+        let connection = written.get("connection").and_then(Yaml::literal);
+        if matches!(connection, Some("local" | "ansible.builtin.local")) {
             self.warn(
                 context,
                 written,
@@ -29,45 +33,34 @@ impl Walk<'_> {
         }
     }
 
-    /// The values of some variables of the connection. They override keywords.
-    fn connection_values(&self, names: &[&str]) -> Vec<Yaml> {
-        let hosts = self.play.hosts.iter().map(|it| self.inventory.variables(it));
-        let of_hosts =
-            hosts.flat_map(|all| names.iter().filter_map(move |it| all.get(it).copied().cloned()));
-        let of_play = names.iter().flat_map(|it| self.play.variables.version(it));
-        of_hosts.chain(of_play.filter_map(|it| it.value.ok())).collect()
+    /// Why a task may have run as another user than root on a host.
+    fn other_user(&self, host: &str, context: &Context) -> Option<&'static str> {
+        // The variables of the connection override keywords.
+        let of_host = self.inventory.variables(host);
+        let variable = |name: &str| {
+            let of_play = self.play.variables.version(name).pop().and_then(|it| it.value.ok());
+            of_play.or_else(|| of_host.get(name).copied().cloned())
+        };
+        let becomes = variable("ansible_become")
+            .map_or(context.becomes && !context.may_not_become, |it| it.flag() == Some(true));
+        if becomes {
+            let user = variable("ansible_become_user").or_else(|| context.user.clone());
+            return user.filter(|it| !is_root(it)).map(|_| "it becomes a user other than root");
+        }
+        let login = variable("ansible_user").or_else(|| variable("ansible_ssh_user"));
+        let is_root = login.as_ref().or(context.login.as_ref()).is_some_and(is_root);
+        (!is_root).then_some("without `become`, Ansible runs it as the login user")
     }
 
     /// Warns once in a play if a task that Kraken runs as root may have run as another user.
     pub(super) fn warn_of_user(&mut self, written: &Yaml, context: &Context) {
-        if self.play.has_warned_of_user {
-            return;
-        }
-        let flags = self.connection_values(&["ansible_become"]);
-        let becomes = if flags.is_empty() {
-            context.becomes
-        } else {
-            flags.iter().all(|it| it.flag() == Some(true))
-        };
-        let (names, keyword, cause) = if becomes {
-            (
-                &["ansible_become_user"][..],
-                context.user.as_ref(),
-                "it becomes a user other than root",
-            )
-        } else {
-            let cause = "without `become`, Ansible runs it as the login user";
-            (&["ansible_user", "ansible_ssh_user"][..], context.login.as_ref(), cause)
-        };
-        let mut users = self.connection_values(names);
-        users.extend(keyword.filter(|_| users.is_empty()).cloned());
-        if !users.iter().all(is_root) || users.is_empty() && !becomes {
-            self.play.has_warned_of_user = true;
-            let text = format!(
-                "{cause}, but Kraken runs this and such later tasks as root; if the owner matters, \
-                 add `become` and `become_user`, or `owner`"
-            );
-            self.warn(context, written, text);
-        }
+        let mut hosts = self.play.hosts.iter().filter(|_| !self.play.has_warned_of_user);
+        let Some(cause) = hosts.find_map(|it| self.other_user(it, context)) else { return };
+        self.play.has_warned_of_user = true;
+        let text = format!(
+            "{cause}, but Kraken runs this and such later tasks as root; if the owner matters, add \
+             `become` and `become_user`, or `owner`"
+        );
+        self.warn(context, written, text);
     }
 }
