@@ -117,13 +117,13 @@ impl Args {
         let chosen = timeout_at(deadline, self.scope.objects(client, &self.words)).await;
         let (kind, nodes) = chosen.map_err(|_| self.no_answer())??;
         let mut progress = console.progress();
-        let (mut standing, mut is_doubtful) = (None, false);
+        let (mut standing, mut is_doubtful, mut was_down) = (None, false, false);
         let mut client = client.clone();
         let waited = async {
             loop {
                 let begun = Instant::now();
                 let total = standing.as_ref().map_or(0, |before: &Standing| before.total);
-                let now = self.look(&client, &kind, &nodes, total).await?;
+                let (now, is_down) = self.look(&client, &kind, &nodes, total).await?;
                 let what = format!("{kind}s {}", self.r#for.done());
                 let slowest = now.slowest(SystemTime::now());
                 progress.detail(&what, now.done, now.total, &slowest);
@@ -131,8 +131,12 @@ impl Args {
                 is_doubtful |=
                     standing.is_none() && now.done > 0 && self.r#for != Condition::Deleted;
                 let is_early = is_doubtful && begun < start + PROPAGATION;
-                if now.is_done() && is_early && deadline > Instant::now() + LOOK_MAX / 2 {
-                    sleep_until(start + PROPAGATION).await;
+                // The link of a restarted member is up just before its new status arrives.
+                let has_returned = std::mem::replace(&mut was_down, is_down) && !is_down;
+                let since = has_returned.then_some(begun).or(is_early.then_some(start));
+                let since = since.filter(|_| deadline > Instant::now() + LOOK_MAX / 2);
+                if let Some(since) = since.filter(|_| now.is_done()) {
+                    sleep_until(since + PROPAGATION).await;
                     continue;
                 } else if now.is_done() {
                     return Ok::<_, Failure>(now);
@@ -159,14 +163,15 @@ impl Args {
         }
     }
 
-    /// Looks how far the nodes are; before there were so many.
+    /// Polls how far the nodes are, and whether one that is to converge is down. `before` is their
+    /// earlier number.
     async fn look(
         &self,
         client: &Client,
         kind: &str,
         nodes: &Objects,
         before: usize,
-    ) -> Result<Standing, Failure> {
+    ) -> Result<(Standing, bool), Failure> {
         let mut found =
             client.get_fields(kind, &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
         if kind == CLUSTER && self.r#for == Condition::Converged {
@@ -179,7 +184,8 @@ impl Args {
             nodes.require(client, kind, &found).await?;
             nodes.require_any(kind, &found.items)?;
         }
-        Ok(standing)
+        let is_down = |it: &ObjectView| it.dsc.as_ref().is_some_and(|it| it["link"] == "DOWN");
+        Ok((standing, self.r#for == Condition::Converged && found.items.iter().any(is_down)))
     }
 
     fn no_answer(&self) -> Failure {
