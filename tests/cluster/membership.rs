@@ -134,7 +134,7 @@ async fn a_leaf_that_was_suspended_does_not_enforce_a_write_that_waited_for_it()
     cluster.pause("n1")?;
     edge.patch("n1", &json!({"execs": {"once": {"state": "DONE", "apply": ["touch", trace]}}}))
         .await?;
-    tokio::time::sleep(Duration::from_secs(7)).await;
+    tokio::time::sleep(Duration::from_secs(11)).await;
     edge.patch("n1", &json!({"execs": null})).await?;
     cluster.resume("n1")?;
     cluster.converged(&["n1"], PATIENCE).await?;

@@ -48,11 +48,12 @@ impl Child {
     }
 
     /// Notices that its process has not run for long. A write that has waited in the socket
-    /// meanwhile may have been taken back since.
+    /// meanwhile may have been taken back since. A shorter stall keeps the session: a node that is
+    /// merely busy would add to its load by attaching again.
     pub(super) fn note_suspension(&mut self, now: Millis) {
-        let dead_after_ms = self.patience().dead_after_ms();
+        let limit_ms = STALLED_AFTER_MS.max(2 * self.patience().dead_after_ms());
         if let Phase::Attached { silence, .. } = self.phase
-            && silence.unwatched_ms(now) > 2 * dead_after_ms
+            && silence.unwatched_ms(now) > limit_ms
         {
             self.doubts_until = now.after_ms(DEAD_AFTER_MS);
         }

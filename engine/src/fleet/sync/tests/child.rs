@@ -217,7 +217,7 @@ fn what_comes_after_the_end_is_not_listened_to() {
 #[test]
 fn cfg_that_has_waited_for_a_suspended_child_is_not_taken() {
     for (pause_ms, ticks_first, is_taken) in
-        [(6_000, false, true), (6_001, false, false), (6_001, true, false)]
+        [(10_000, false, true), (10_001, false, false), (10_001, true, false)]
     {
         let (mut child, now) = (attached(), NOW.after_ms(pause_ms));
         if ticks_first {
