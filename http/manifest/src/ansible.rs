@@ -133,7 +133,7 @@ struct Given {
 }
 
 /// Reads `ansible.cfg`. Fails for a setting that changes what tasks mean.
-fn configured(files: &[PathBuf]) -> Result<Given, String> {
+fn configured(files: &[PathBuf], out: &mut Imported) -> Result<Given, String> {
     let variables = Yaml::map([("ansible_check_mode", false.into())]);
     let mut given = Given { variables, keywords: Yaml::default() };
     let Some(file) = files.iter().find(|it| it.is_file()) else { return Ok(given) };
@@ -151,6 +151,9 @@ fn configured(files: &[PathBuf]) -> Result<Given, String> {
             }
             "become" | "become_user" if is_escalation => given.keywords.set(key, value.into()),
             "remote_user" => given.keywords.set(key, value.into()),
+            "any_errors_fatal" if flag != Some(false) => {
+                out.warnings.insert(Remark::new(file, line, walk::dropped_pace(key)));
+            }
             "hash_behaviour" if value == "replace" => {}
             "private_role_vars" if flag == Some(false) => {}
             "error_on_undefined_vars" if flag == Some(true) => {}
@@ -173,7 +176,8 @@ fn configured(files: &[PathBuf]) -> Result<Given, String> {
 /// Translates a playbook for an inventory. Native resources are checked against the catalog.
 pub fn import(input: &Input, catalog: &Catalog, meaning: Meaning) -> Result<Imported, String> {
     let config = [PathBuf::from("ansible.cfg"), input.playbook.with_file_name("ansible.cfg")];
-    let (mut loader, given) = (Loader::default(), configured(&config)?);
+    let mut loader = Loader::default();
+    let given = configured(&config, &mut loader.out)?;
     let inventory =
         Inventory::read(&mut loader, &input.inventories, &input.playbook.with_file_name(""))?;
     let (sense, mut done) = (Sense { catalog, meaning, store: None }, Vec::<Play>::new());

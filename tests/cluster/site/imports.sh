@@ -121,4 +121,25 @@ END
   echo 'become_user = daemon' >>ansible.cfg
   import_as fifth --vault-names <<<'[{hosts: web, tasks: [{copy: {dest: "@/a", content: a}}]}]'
   grep 'user: daemon' fifth/fifth-web.yaml
+
+  printf '[defaults]\nany_errors_fatal = True\n' >ansible.cfg
+  printf '[web]\nn1 ansible_connection=local\n' >hosts
+  import_as sixth --vault-names <<'END'
+- hosts: web
+  roles:
+    - {role: r, throttle: 1}
+  tasks:
+    - {copy: {dest: "@/e", content: e}, notify: slow, vars: {ansible_connection: local}}
+  handlers:
+    - {name: slow, command: "true", throttle: 1}
+END
+  while read -r expected; do
+    says "$expected" cat sixth/leftovers.txt
+  done <<'END'
+ansible.cfg:2: any_errors_fatal is dropped
+sixth.yml:1: ansible_connection is local for n1
+sixth.yml:3: throttle is dropped
+sixth.yml:5: Ansible runs this on the controller
+sixth.yml:7: throttle is dropped
+END
 }

@@ -22,6 +22,7 @@ impl Walk<'_> {
     pub(super) fn add_handlers(&mut self, all: &[Yaml], outer: &Context) {
         for written in all {
             let context = outer.enter(&mut self.play, written);
+            self.warn_of_keywords(written, &context);
             let task = Task::read(written).and_then(|task| {
                 let name = task.argument(&["file", "_raw_params"]).and_then(Yaml::literal);
                 match name.and_then(|it| context.find("tasks", it)) {

@@ -10,7 +10,7 @@ mod translation;
 
 use std::path::{Path, PathBuf};
 
-pub(super) use self::sources::HEADER_OPTIONS;
+pub(super) use self::{execution::dropped_pace, sources::HEADER_OPTIONS};
 use super::{
     Given, INCLUDE_DEPTH_MAX, Translation,
     inventory::Inventory,
@@ -57,6 +57,7 @@ impl Walk<'_> {
             Context { file: file.to_owned(), top: file.with_file_name(""), ..Context::default() };
         let context = outer.enter(&mut self.play, &given.keywords).enter(&mut self.play, written);
         self.warn_of_keywords(written, &context);
+        self.warn_of_local_host(written, &context);
         let listed = |key| written.get(key).map_or(&[][..], Yaml::listed);
         self.define(&given.variables, Level::Default, None, None);
         for it in listed("vars") {

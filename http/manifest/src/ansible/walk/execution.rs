@@ -9,27 +9,45 @@ use crate::ansible::{
 /// The keywords that limit how many hosts change at a time, or may fail.
 const PACES: [&str; 4] = ["serial", "throttle", "max_fail_percentage", "any_errors_fatal"];
 
+/// The warning for a keyword or a setting that limits how many hosts change.
+pub(in crate::ansible) fn dropped_pace(key: &str) -> String {
+    format!("{key} is dropped; all nodes change at once unless a policy has a staged rollout")
+}
+
 fn is_root(user: &Yaml) -> bool {
     user.literal() == Some("root")
 }
 
+fn is_local(connection: &Yaml) -> bool {
+    matches!(connection.literal(), Some("local" | "ansible.builtin.local"))
+}
+
 impl Walk<'_> {
-    /// Warns of the keywords of a play, a block or a task that no resource follows.
-    pub(super) fn warn_of_keywords(&mut self, written: &Yaml, context: &Context) {
+    /// Warns of the keywords of a play, role, block, task or handler that no resource follows.
+    pub(in crate::ansible) fn warn_of_keywords(&mut self, written: &Yaml, context: &Context) {
         let is_set = |key: &&str| written.get(key).is_some_and(|it| it.kind != Kind::Bool(false));
         for key in PACES.into_iter().filter(is_set) {
-            let text = format!(
-                "{key} is dropped; all nodes change at once unless a policy has a staged rollout"
-            );
-            self.warn(context, written, text);
+            self.warn(context, written, dropped_pace(key));
         }
-        let connection = written.get("connection").and_then(Yaml::literal);
-        if matches!(connection, Some("local" | "ansible.builtin.local")) {
+        let variable = written.get("vars").and_then(|it| it.get("ansible_connection"));
+        if variable.or(written.get("connection")).is_some_and(is_local) {
             self.warn(
                 context,
                 written,
                 "Ansible runs this on the controller, and Kraken on each node",
             );
+        }
+    }
+
+    /// Warns if the inventory makes Ansible run a play on the controller instead of a host.
+    pub(super) fn warn_of_local_host(&mut self, play: &Yaml, context: &Context) {
+        let connection = |host| self.inventory.variables(host).remove("ansible_connection");
+        if let Some(host) = self.play.hosts.iter().find(|it| connection(it).is_some_and(is_local)) {
+            let text = format!(
+                "ansible_connection is local for {host}, so Ansible changes the controller; Kraken \
+                 changes the node of that name"
+            );
+            self.warn(context, play, text);
         }
     }
 

@@ -81,6 +81,7 @@ impl Walk<'_> {
     /// Runs an entry of `roles` or of `dependencies`, unless the same one has run.
     pub(super) fn listed_role(&mut self, entry: &Yaml, outer: &Context) {
         let context = outer.enter(&mut self.play, entry);
+        self.warn_of_keywords(entry, &context);
         let is_parameter = |key: &str| !KEYWORDS.split_whitespace().any(|it| it == key);
         let parameters = entry.entries().filter(|it| is_parameter(it.0));
         let given = entry.get("vars").into_iter().flat_map(Yaml::entries).chain(parameters);
