@@ -14,6 +14,7 @@ mod confirmer;
 mod driver;
 pub mod input;
 pub mod line;
+mod search;
 
 use std::{
     collections::BTreeMap,
@@ -95,6 +96,8 @@ pub struct Uplink {
     child: Child,
     clock: Clock,
     parent: Option<String>,
+    /// Whether the parent has said that it has no leader.
+    is_leaderless: bool,
     /// The members that are not among the configured parents.
     learned: Vec<Parent>,
     /// Why each parent that was tried since the last session has not taken the node.
@@ -163,6 +166,7 @@ impl Uplink {
             child,
             clock,
             parent: None,
+            is_leaderless: false,
             learned: Vec::new(),
             failures: BTreeMap::new(),
             connections: 0,
@@ -191,6 +195,7 @@ impl Uplink {
             }
             Input::Disconnected => {
                 self.parent = None;
+                self.is_leaderless = false;
                 self.child.disconnected();
                 Vec::new()
             }
@@ -217,6 +222,7 @@ impl Uplink {
             parent: self.parent.clone(),
             learned: self.learned.iter().map(|it| it.address.clone()).collect(),
             failures: self.failures.clone(),
+            leaderless: self.is_leaderless,
             attached: self.child.is_attached(),
             revision: self.child.revision(),
             connections: self.connections,

@@ -35,6 +35,9 @@ pub(crate) struct AgentStatus {
     pub(crate) version: String,
     /// The parent to which it is attached.
     pub(crate) parent: Option<String>,
+    /// Whether that parent has no leader.
+    #[serde(default)]
+    pub(crate) leaderless: bool,
     /// Why each parent that it has tried since has not taken it.
     pub(crate) failures: BTreeMap<String, String>,
     /// The members that it knows besides its configured parents.
@@ -59,12 +62,12 @@ impl AgentStatus {
         timeout(ANSWER_WITHIN, ask).await?
     }
 
-    /// Asks until it is attached, or `patience` is over.
+    /// Asks until it is attached to a working cluster, or `patience` is over.
     pub(crate) async fn settled(data: &Path, patience: Duration) -> io::Result<Self> {
         let deadline = tokio::time::Instant::now() + patience;
         loop {
             let status = Self::fetch(data).await;
-            let is_attached = status.as_ref().is_ok_and(|it| it.parent.is_some());
+            let is_attached = status.as_ref().is_ok_and(|it| it.detachment().is_none());
             if is_attached || tokio::time::Instant::now() >= deadline {
                 return status;
             }
@@ -72,10 +75,13 @@ impl AgentStatus {
         }
     }
 
-    /// Why it is not attached and what to do about that; `None` if it is attached.
+    /// Why it is not attached to a working cluster, and what to do about that.
     pub(crate) fn detachment(&self) -> Option<(String, String)> {
-        if self.parent.is_some() {
-            return None;
+        if let Some(parent) = &self.parent {
+            let cause = format!("{} gets no changes: its parent {parent} has no leader", self.node);
+            let remedy = "the agent is looking for a member that has one; run `kraken cluster \
+                          status`, start members that are down, and stop any that were removed";
+            return self.leaderless.then(|| (cause, remedy.to_owned()));
         }
         let causes = self.failures.iter().map(|(parent, why)| format!("{parent}: {why}"));
         let causes = Some(causes.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty());
@@ -140,6 +146,7 @@ async fn status(pause: &Pause, state: &StateHandle, uplink: &UplinkHandle) -> Op
         node,
         version: crate::config::VERSION.to_owned(),
         parent: link.parent.filter(|_| link.attached),
+        leaderless: link.leaderless,
         failures: link.failures,
         learned: link.learned,
         revision: link.revision.get(),

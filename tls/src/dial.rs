@@ -56,6 +56,28 @@ impl Tls {
         protocol: Protocol,
         from: Option<IpAddr>,
     ) -> io::Result<Stream> {
+        let stream = self.establish(address, protocol, from, || self.doubt()).await?;
+        *lock(&self.0.parent) = Some(address.to_owned());
+        let stream = self.track(stream, protocol, Some(address));
+        if !stream.peer().is_tls {
+            self.0.wake.notify_one();
+        }
+        Ok(stream)
+    }
+
+    /// Connects for one question. Secrets and certificates still come from the last one dialled.
+    pub async fn probe(&self, address: &str, from: Option<IpAddr>) -> io::Result<Stream> {
+        self.establish(address, Protocol::Sync, from, || ()).await
+    }
+
+    /// `on_refusal` is called if the handshake fails.
+    async fn establish(
+        &self,
+        address: &str,
+        protocol: Protocol,
+        from: Option<IpAddr>,
+        on_refusal: impl FnOnce(),
+    ) -> io::Result<Stream> {
         let mut tcp = connect(address, from).await?;
         // Members get their certificates one after the other, and need each other meanwhile.
         let may_be_plain = protocol != Protocol::Http
@@ -66,10 +88,10 @@ impl Tls {
                     && !self.keyring().state.spoken.contains(address));
         if self.keyring().is_certified() {
             match self.secure(tcp, address, protocol).await {
-                Ok(stream) => return Ok(self.dialled(stream, address, protocol)),
+                Ok(stream) => return Ok(stream),
                 Err(EnrolError::NoTls) if may_be_plain => tcp = connect(address, from).await?,
                 Err(error) => {
-                    self.doubt();
+                    on_refusal();
                     let is_distrust = matches!(error, EnrolError::Distrust(_));
                     return Err(io::Error::new(
                         if is_distrust { ErrorKind::InvalidData } else { ErrorKind::Other },
@@ -80,14 +102,7 @@ impl Tls {
         } else if !may_be_plain {
             return Err(io::Error::other("there is no certificate here yet"));
         }
-        let stream = self.dialled(Stream::plain(tcp)?, address, protocol);
-        self.0.wake.notify_one();
-        Ok(stream)
-    }
-
-    fn dialled(&self, stream: Stream, address: &str, protocol: Protocol) -> Stream {
-        *lock(&self.0.parent) = Some(address.to_owned());
-        self.track(stream, protocol, Some(address))
+        Stream::plain(tcp)
     }
 
     /// Shakes hands with a server that the anchors know.

@@ -42,7 +42,7 @@ use super::{
     Children, DownlinkOptions, admission,
     gate::{Gate, Place},
     intake::SMALL_BYTES_MAX,
-    members::MemberList,
+    members::{MemberList, has_leader},
     messages::{Presence, Register, Serves, Unregister},
 };
 use crate::{
@@ -178,7 +178,7 @@ impl Driver {
                     self.downlink().ask_for_a_sign(self.options.clock.steady())
                 }
                 () = self.keys.changed() => Box::pin(self.follow_keys()).await,
-                members = self.members.changed() => vec![Action::Send(Frame::Members(members))],
+                frame = self.members.changed() => vec![Action::Send(frame)],
                 _ = tick.tick() => {
                     self.keep_alive(tick.period(), writer);
                     self.downlink().tick(self.options.clock.steady())
@@ -219,6 +219,7 @@ impl Driver {
                 self.options.shell.replied(self.connection, number, *reply);
                 Vec::new()
             }
+            Frame::AskLeader => vec![Action::Send(Frame::HasLeader(has_leader(&self.options)))],
             Frame::Call(number, call) => self.call(number, *call, writer),
             frame => self.receive(frame, tick, writer).await,
         })

@@ -51,6 +51,9 @@ pub struct UplinkSnapshot {
     /// Why each parent that was tried since the last session has not taken it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, String>,
+    /// Whether the parent has said that it has no leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub leaderless: bool,
     /// Whether the parent has welcomed it.
     pub attached: bool,
     /// The revision of the Cfg that it holds.

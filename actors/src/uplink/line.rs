@@ -32,7 +32,7 @@ use kraken_engine::{
 use kraken_tls::{Peer, Protocol, Tls};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{calls::Caller, input::Input};
+use super::{calls::Caller, input::Input, search::Search};
 use crate::{
     shell::Shell,
     state::Stopped,
@@ -79,6 +79,9 @@ pub trait Owner {
 
     /// The connection to a parent has failed or ended, for this reason.
     fn failed(&mut self, _parent: &str, _why: &str) {}
+
+    /// The parent has no leader, until it next names the members.
+    fn leaderless(&mut self) {}
 
     /// A member has named these further parents.
     fn learned(&mut self, _: Vec<Parent>) -> impl Future<Output = ()> {
@@ -131,6 +134,7 @@ pub struct Line<O> {
     tls: Tls,
     caller: Caller,
     shell: Option<Shell>,
+    search: Search,
 }
 
 /// Why a connection is over.
@@ -139,6 +143,8 @@ enum Over {
     Stopped,
     /// Dial again.
     Redial(String),
+    /// The parent has no leader, and the one at this address has.
+    Found(String),
     /// The child has closed it. It dials again, after so many milliseconds if the parent said so.
     Closed(String, Option<u64>),
 }
@@ -162,6 +168,7 @@ impl<O: Owner> Line<O> {
             tls: Tls::default(),
             caller: Caller::default(),
             shell: None,
+            search: Search::default(),
         }
     }
 
@@ -197,10 +204,11 @@ impl<O: Owner> Line<O> {
         loop {
             let started = Instant::now();
             let parent = self.dials.dial().unwrap_or_default().to_owned();
-            let (why, deferred) = match Box::pin(self.attach(parent.clone())).await {
+            let (why, deferred, better) = match Box::pin(self.attach(parent.clone())).await {
                 Over::Stopped => return,
-                Over::Redial(why) => (why, None),
-                Over::Closed(why, deferred) => (why, deferred),
+                Over::Redial(why) => (why, None, None),
+                Over::Found(it) => (format!("it has no leader, but {it} has"), None, Some(it)),
+                Over::Closed(why, deferred) => (why, deferred, None),
             };
             tracing::debug!(%parent, %why, "no connection to the parent");
             self.owner.failed(&parent, &why);
@@ -212,6 +220,9 @@ impl<O: Owner> Line<O> {
             }
             self.owner.cut_off(deferred.is_some()).await;
             sleep(Duration::from_millis(self.dials.ended(ended))).await;
+            if let Some(address) = better {
+                self.dials.prefer(&address);
+            }
         }
     }
 
@@ -234,6 +245,7 @@ impl<O: Owner> Line<O> {
         let (mut reader, writer) = wire::split(stream);
         let over = self.session((parent, &peer), &mut reader, &writer).await;
         self.caller.reset(None);
+        self.search = Search::default();
         // In TLS 1.3 a client learns only after its handshake that its certificate is refused.
         // A parent that is merely too busy to answer says nothing about the certificate.
         let has_given_up = matches!(over, Err(Over::Closed(..)));
@@ -293,6 +305,7 @@ impl<O: Owner> Line<O> {
                 },
                 word = self.owner.outgoing() => self.owner.say(word?).await?,
                 Some(call) = self.caller.next() => vec![Effect::Send(call)],
+                address = self.search.found() => return Err(Over::Found(address)),
                 () = &mut tick => {
                     let effects = self.owner.input(Input::Tick).await?;
                     let period = self.next_tick();
@@ -322,7 +335,13 @@ impl<O: Owner> Line<O> {
                 self.tls.hear(anchors, from);
                 return Ok(Vec::new());
             }
+            Frame::HasLeader(false) => {
+                self.search = Search::start(&self.dials, self.tls.clone(), self.from);
+                self.owner.leaderless();
+                return Ok(Vec::new());
+            }
             Frame::Members(members) => {
+                self.search = Search::default();
                 if let Some(configured) = &self.configured {
                     let is_local = from.address.ip().is_loopback();
                     let learned = parents::learned(members, configured, is_local);

@@ -45,6 +45,41 @@ async fn an_agent_and_a_login_outlive_all_members_that_they_were_given() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    for _ in 0..2 {
+        let member = cluster.add_member("m1")?;
+        cluster.start_node(&member)?;
+        cluster.ready().await?;
+    }
+    let (m1, m3) = (cluster.sync("m1")?, cluster.sync("m3")?);
+    let shell = cluster.shell()?.with("KRAKEN_SERVER", cluster.url("m2")?);
+    let status = "kraken agent status -c n1/kraken.toml";
+    shell.soon(status, &m3.to_string()).await?;
+
+    cluster.kill9("m2")?;
+    cluster.kill9("m3")?;
+    let cause = format!("its parent {m1} has no leader");
+    shell.soon(&format!("! {status}"), &cause).await?;
+    shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
+    assert!(!cluster.job("n1")?.errors().contains("it has no leader, but"));
+    cluster.start_node("m2")?;
+    cluster.start_node("m3")?;
+    shell.soon(status, "parent: ").await?;
+
+    // The only configured parent is removed while it is down, and comes back.
+    cluster.kill9("n1")?;
+    cluster.kill9("m1")?;
+    shell.soon("kraken cluster remove m1", "is removed").await?;
+    cluster.start_node("m1")?;
+    shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
+    cluster.start_node("n1")?;
+    arrives(&shell, "moved").await?;
+    assert!(cluster.job("n1")?.errors().contains("it has no leader, but"));
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_agent_behind_a_relay_stays_there_and_says_why_it_is_not_attached() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 1, ..Shape::of(3, 1) }).await?;
     let (shell, relay) = (cluster.shell()?, cluster.sync("r1")?);

@@ -424,6 +424,8 @@ impl Child {
             | Frame::Shell(..)
             | Frame::ShellReply(..)
             | Frame::Members(_)
+            | Frame::AskLeader
+            | Frame::HasLeader(_)
             | Frame::Below(_)
             | Frame::Left(_)
             | Frame::Admitted(_)

@@ -93,8 +93,13 @@ pub enum Frame {
     Shell(u64, Box<ShellCall>),
     /// Child to parent: the reply to the request of that number.
     ShellReply(u64, Box<ShellReply>),
-    /// Member to a child that takes it: the sync addresses of all members.
+    /// Member that has a leader to a child that takes it: the sync addresses of all members.
     Members(Vec<String>),
+    /// Child to parent, in place of a Hello: do you have a leader?
+    AskLeader,
+    /// The answer. A child that takes the members also gets `false` unasked, which holds until the
+    /// next list of members.
+    HasLeader(bool),
 }
 
 impl Frame {

@@ -436,6 +436,8 @@ impl Session {
             | Frame::Shell(..)
             | Frame::ShellReply(..)
             | Frame::Members(_)
+            | Frame::AskLeader
+            | Frame::HasLeader(_)
             | Frame::Echo(..)
             | Frame::Dispatch(_)
             | Frame::Cancel(_)

@@ -6,7 +6,7 @@
 //! each share and moves nobody between the others.
 //!
 //! A child that attaches to a member learns the addresses of all members. It dials those only when
-//! no configured parent answers.
+//! no configured parent answers, or when its parent has no leader.
 
 use core::net::SocketAddr;
 use std::{f64::consts::LN_2, fmt, num::NonZero, str::FromStr};
@@ -24,6 +24,8 @@ pub const REDIAL_MIN_MS: u64 = 100;
 /// The longest one.
 pub const REDIAL_MAX_MS: u64 = 5_000;
 
+/// The longest pause between two searches for a parent that has a leader.
+const SEARCH_PAUSE_MS_MAX: u64 = 60_000;
 /// How often in a row a child has patience with one parent.
 pub const DEFERRALS_MAX: u32 = 3;
 
@@ -198,6 +200,25 @@ impl Dials {
         self.ranked.get(self.at).map(|parent| parent.address.as_str())
     }
 
+    /// The addresses of all parents but the one that was dialled last, in the child's order.
+    pub fn others(&self) -> Vec<String> {
+        let others = self.ranked.iter().enumerate().filter(|(place, _)| *place != self.at);
+        others.map(|(_, parent)| parent.address.clone()).collect()
+    }
+
+    /// The milliseconds to wait before each search for a parent that has a leader. They grow,
+    /// because all children search for as long as the quorum is lost.
+    pub fn search_pauses(&self) -> impl Iterator<Item = u64> + use<> {
+        let first = REDIAL_MAX_MS / 2 + self.chance(REDIAL_MAX_MS / 2);
+        let last = SEARCH_PAUSE_MS_MAX / 2 + self.chance(SEARCH_PAUSE_MS_MAX / 2);
+        std::iter::successors(Some(first), move |pause| Some((pause * 2).min(last)))
+    }
+
+    /// Makes this parent the next one to dial.
+    pub fn prefer(&mut self, address: &str) {
+        self.round.extend(self.ranked.iter().position(|it| it.address == address));
+    }
+
     /// Takes in how that ended; answered with how many milliseconds to wait before the next dial.
     ///
     /// Between a half and the whole of a pause that doubles, so that those who lost the same parent
@@ -363,6 +384,22 @@ mod tests {
         dials.learn(parents(&["d:1"]));
         let all = [(); 3].map(|()| dials.dial().unwrap().to_owned());
         assert_eq!(all, ["a:1", "d:1", "a:1"]);
+    }
+
+    #[test]
+    fn a_search_asks_all_others_ever_less_often_and_the_one_found_is_dialled_next() {
+        let mut dials = Dials::new(&name(7), parents(&["a:1"]));
+        dials.learn(parents(&["b:1"]));
+        assert_eq!(dials.dial(), Some("a:1"));
+        assert_eq!(dials.others(), ["b:1"]);
+        let pauses: Vec<u64> = dials.search_pauses().take(100).collect();
+        assert!(pauses.is_sorted() && pauses[0] <= REDIAL_MAX_MS, "{pauses:?}");
+        assert!((30_000..=SEARCH_PAUSE_MS_MAX).contains(&pauses[99]), "{pauses:?}");
+        dials.ended(Ended::Lost);
+        dials.prefer("b:1");
+        assert_eq!(dials.dial(), Some("b:1"));
+        dials.ended(Ended::Failed);
+        assert_eq!(dials.dial(), Some("a:1"));
     }
 
     #[test]

@@ -201,6 +201,8 @@ fn view_frames() -> Vec<(&'static str, Frame)> {
             Frame::Hello(Hello { takes_members: true, ..hello(Role::Leaf) }),
         ),
         ("members", Frame::Members(vec!["m1:3144".to_owned()])),
+        ("question for a leader", Frame::AskLeader),
+        ("no leader", Frame::HasLeader(false)),
     ]
 }
 
