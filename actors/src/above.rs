@@ -4,7 +4,13 @@
 //! While the relay is attached to nobody, there is nobody to ask; the downlink then answers by
 //! itself what it can.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use kraken_engine::{
     fleet::{
@@ -35,6 +41,7 @@ pub(crate) enum Ask {
 pub struct Above {
     asks: mpsc::Sender<Ask>,
     standing: watch::Receiver<Standing>,
+    is_leaderless: Arc<AtomicBool>,
 }
 
 /// The end of that way in the uplink.
@@ -42,6 +49,7 @@ pub struct Above {
 pub struct AboveEnd {
     pub(crate) asks: mpsc::Receiver<Ask>,
     standing: watch::Sender<Standing>,
+    is_leaderless: Arc<AtomicBool>,
     waiting: BTreeMap<(Name, SessionEpoch), oneshot::Sender<Admission>>,
 }
 
@@ -49,14 +57,20 @@ pub struct AboveEnd {
 pub(crate) fn above() -> (Above, AboveEnd) {
     let (asks, asked) = mpsc::channel(ASKS_MAX);
     let (told, standing) = watch::channel(Standing::default());
-    let end = AboveEnd { asks: asked, standing: told, waiting: BTreeMap::new() };
-    (Above { asks, standing }, end)
+    let above = Above { asks, standing, is_leaderless: Arc::default() };
+    let is_leaderless = above.is_leaderless.clone();
+    (above, AboveEnd { asks: asked, standing: told, is_leaderless, waiting: BTreeMap::new() })
 }
 
 impl Above {
     /// How the relay stands; changes are seen.
     pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
         self.standing.clone()
+    }
+
+    /// Whether the relay is attached to a parent that has a leader.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.standing.borrow().session.is_some() && !self.is_leaderless.load(Ordering::Relaxed)
     }
 
     /// Asks about a node; `None` where nobody answers.
@@ -88,6 +102,11 @@ impl AboveEnd {
             while self.asks.try_recv().is_ok() {}
         }
         self.standing.send_if_modified(|held| std::mem::replace(held, standing) != standing);
+    }
+
+    /// Records whether the parent has said that it has no leader.
+    pub(crate) fn set_leaderless(&self, is_leaderless: bool) {
+        self.is_leaderless.store(is_leaderless, Ordering::Relaxed);
     }
 
     /// Somebody waits for what becomes of a node.

@@ -195,7 +195,6 @@ impl Uplink {
             }
             Input::Disconnected => {
                 self.parent = None;
-                self.is_leaderless = false;
                 self.child.disconnected();
                 Vec::new()
             }

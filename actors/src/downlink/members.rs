@@ -1,4 +1,4 @@
-//! What a member tells its children about the quorum: the sync addresses of the members, or that
+//! What a parent tells its children about the quorum: the sync addresses of the members, or that
 //! it has no leader.
 
 use std::time::Duration;
@@ -12,12 +12,12 @@ use tokio::{
 use super::{AdmissionPolicy, DownlinkOptions};
 use crate::task;
 
-/// How often a member reads the membership.
+/// How often a parent reads the membership.
 const POLL_EVERY: Duration = Duration::from_millis(500);
-/// How long a member is without a leader before its children hear of it. Elections are shorter.
+/// How long a parent is without a leader before its children hear of it. Elections are shorter.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(5);
 
-/// The list as one session sees it. A relay tells nothing, so its children stay with it.
+/// The list as one session sees it.
 #[derive(Clone)]
 pub(super) struct MemberList {
     /// Absent without a leader: the member may have been removed, and its list be outdated.
@@ -28,31 +28,23 @@ pub(super) struct MemberList {
 impl MemberList {
     pub(super) fn start(options: &DownlinkOptions) -> Self {
         let (sender, addresses) = watch::channel(Some(Vec::new()));
-        if let AdmissionPolicy::Quorum(quorum) = options.admission.clone() {
-            let follow = async move {
-                let mut led_at = Instant::now();
-                loop {
-                    let status = quorum.status();
-                    let members = status.members.into_iter().map(|it| it.sync);
-                    let now: Option<Vec<String>> = status.leader.map(|_| members.collect());
-                    if now.is_some() {
-                        led_at = Instant::now();
-                    }
-                    let is_due = match &now {
-                        Some(addresses) => !addresses.is_empty(),
-                        None => led_at.elapsed() >= LEADERLESS_AFTER,
-                    };
-                    if is_due && *sender.borrow() != now {
-                        sender.send_replace(now);
-                    }
-                    sleep(POLL_EVERY).await;
+        let admission = options.admission.clone();
+        let follow = async move {
+            let mut led_at = Instant::now();
+            loop {
+                let now = current(&admission);
+                if now.is_some() {
+                    led_at = Instant::now();
                 }
-            };
-            let stop = options.stop.clone();
-            task::spawn_local(
-                async move { stop.run_until_cancelled(follow).await.map(drop::<()>) },
-            );
-        }
+                let is_due = now.is_some() || led_at.elapsed() >= LEADERLESS_AFTER;
+                if is_due && *sender.borrow() != now {
+                    sender.send_replace(now);
+                }
+                sleep(POLL_EVERY).await;
+            }
+        };
+        let stop = options.stop.clone();
+        task::spawn_local(async move { stop.run_until_cancelled(follow).await.map(drop::<()>) });
         Self { addresses, is_wanted: false }
     }
 
@@ -66,14 +58,20 @@ impl MemberList {
         if !self.is_wanted || self.addresses.changed().await.is_err() {
             return std::future::pending().await;
         }
-        self.addresses.borrow_and_update().clone().map_or(Frame::HasLeader(false), Frame::Members)
+        match self.addresses.borrow_and_update().clone() {
+            Some(addresses) if !addresses.is_empty() => Frame::Members(addresses),
+            other => Frame::HasLeader(other.is_some()),
+        }
     }
 }
 
-/// Whether this node is a member that has a leader now.
-pub(super) fn has_leader(options: &DownlinkOptions) -> bool {
-    match &options.admission {
-        AdmissionPolicy::Quorum(quorum) => quorum.status().leader.is_some(),
-        AdmissionPolicy::Above(_) => false,
+/// The members, if this node has a leader now. A relay names none, so its children stay behind it.
+pub(super) fn current(admission: &AdmissionPolicy) -> Option<Vec<String>> {
+    match admission {
+        AdmissionPolicy::Quorum(quorum) => {
+            let status = quorum.status();
+            status.leader.map(|_| status.members.into_iter().map(|it| it.sync).collect())
+        }
+        AdmissionPolicy::Above(above) => above.has_leader().then(Vec::new),
     }
 }

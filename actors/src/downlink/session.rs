@@ -42,7 +42,7 @@ use super::{
     Children, DownlinkOptions, admission,
     gate::{Gate, Place},
     intake::SMALL_BYTES_MAX,
-    members::{MemberList, has_leader},
+    members::{self, MemberList},
     messages::{Presence, Register, Serves, Unregister},
 };
 use crate::{
@@ -219,7 +219,10 @@ impl Driver {
                 self.options.shell.replied(self.connection, number, *reply);
                 Vec::new()
             }
-            Frame::AskLeader => vec![Action::Send(Frame::HasLeader(has_leader(&self.options)))],
+            Frame::AskLeader => {
+                let has_leader = members::current(&self.options.admission).is_some();
+                vec![Action::Send(Frame::HasLeader(has_leader))]
+            }
             Frame::Call(number, call) => self.call(number, *call, writer),
             frame => self.receive(frame, tick, writer).await,
         })

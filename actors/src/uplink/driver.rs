@@ -168,13 +168,17 @@ impl Owner for Driver {
         }
     }
 
-    fn leaderless(&mut self) {
-        self.own.uplink().is_leaderless = true;
-        tracing::warn!("the parent has no leader, so no changes arrive; looking for another");
+    fn set_leaderless(&mut self, is_leaderless: bool) {
+        self.own.uplink().is_leaderless = is_leaderless;
+        self.options.above.as_ref().inspect(|above| above.set_leaderless(is_leaderless));
+        if is_leaderless {
+            tracing::warn!(
+                "the parent reaches no quorum, so no changes arrive; looking for another"
+            );
+        }
     }
 
     async fn learned(&mut self, learned: Vec<Parent>) {
-        self.own.uplink().is_leaderless = false;
         let before = std::mem::replace(&mut self.own.uplink().learned, learned.clone());
         if let Some(keep) = self.options.keep.clone().filter(|_| before != learned) {
             let configured = self.options.parents.clone();

@@ -80,8 +80,8 @@ pub trait Owner {
     /// The connection to a parent has failed or ended, for this reason.
     fn failed(&mut self, _parent: &str, _why: &str) {}
 
-    /// The parent has no leader, until it next names the members.
-    fn leaderless(&mut self) {}
+    /// The parent has lost its leader, or that is over.
+    fn set_leaderless(&mut self, _: bool) {}
 
     /// A member has named these further parents.
     fn learned(&mut self, _: Vec<Parent>) -> impl Future<Output = ()> {
@@ -207,7 +207,7 @@ impl<O: Owner> Line<O> {
             let (why, deferred, better) = match Box::pin(self.attach(parent.clone())).await {
                 Over::Stopped => return,
                 Over::Redial(why) => (why, None, None),
-                Over::Found(it) => (format!("it has no leader, but {it} has"), None, Some(it)),
+                Over::Found(it) => (format!("it reaches no quorum, but {it} does"), None, Some(it)),
                 Over::Closed(why, deferred) => (why, deferred, None),
             };
             tracing::debug!(%parent, %why, "no connection to the parent");
@@ -245,7 +245,7 @@ impl<O: Owner> Line<O> {
         let (mut reader, writer) = wire::split(stream);
         let over = self.session((parent, &peer), &mut reader, &writer).await;
         self.caller.reset(None);
-        self.search = Search::default();
+        self.set_leaderless(false);
         // In TLS 1.3 a client learns only after its handshake that its certificate is refused.
         // A parent that is merely too busy to answer says nothing about the certificate.
         let has_given_up = matches!(over, Err(Over::Closed(..)));
@@ -320,6 +320,13 @@ impl<O: Owner> Line<O> {
         }
     }
 
+    /// Starts or ends the search for a better parent.
+    fn set_leaderless(&mut self, is_leaderless: bool) {
+        let search = is_leaderless.then(|| Search::start(&self.dials, self.tls.clone(), self.from));
+        self.search = search.unwrap_or_default();
+        self.owner.set_leaderless(is_leaderless);
+    }
+
     fn next_tick(&self) -> Duration {
         Duration::from_millis(self.owner.ticks_every_ms())
     }
@@ -335,13 +342,12 @@ impl<O: Owner> Line<O> {
                 self.tls.hear(anchors, from);
                 return Ok(Vec::new());
             }
-            Frame::HasLeader(false) => {
-                self.search = Search::start(&self.dials, self.tls.clone(), self.from);
-                self.owner.leaderless();
+            Frame::HasLeader(has_leader) => {
+                self.set_leaderless(!has_leader);
                 return Ok(Vec::new());
             }
             Frame::Members(members) => {
-                self.search = Search::default();
+                self.set_leaderless(false);
                 if let Some(configured) = &self.configured {
                     let is_local = from.address.ip().is_loopback();
                     let learned = parents::learned(members, configured, is_local);

@@ -1,7 +1,7 @@
 //! Looks for a parent that has a leader, while the child stays with one that has none.
 //!
-//! A member that was removed, or is cut off from the others, gets no changes. The child leaves it
-//! only for a better parent, so a lost quorum moves nobody.
+//! A member that was removed gets no changes, nor does a member or relay that is cut off. The child
+//! leaves it only for a better parent, so a lost quorum moves nobody.
 
 use std::{future::pending, net::IpAddr, time::Duration};
 

@@ -6,6 +6,7 @@ use anyhow::Result;
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
+    ports,
     shell::Shell,
 };
 
@@ -59,10 +60,10 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
 
     cluster.kill9("m2")?;
     cluster.kill9("m3")?;
-    let cause = format!("its parent {m1} has no leader");
+    let cause = format!("its parent {m1} reaches no quorum");
     shell.soon(&format!("! {status}"), &cause).await?;
     shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
-    assert!(!cluster.job("n1")?.errors().contains("it has no leader, but"));
+    assert!(!cluster.job("n1")?.errors().contains("it reaches no quorum, but"));
     cluster.start_node("m2")?;
     cluster.start_node("m3")?;
     shell.soon(status, "parent: ").await?;
@@ -75,7 +76,7 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
     cluster.start_node("n1")?;
     arrives(&shell, "moved").await?;
-    assert!(cluster.job("n1")?.errors().contains("it has no leader, but"));
+    assert!(cluster.job("n1")?.errors().contains("it reaches no quorum, but"));
     cluster.pass()
 }
 
@@ -91,6 +92,31 @@ async fn an_agent_behind_a_relay_stays_there_and_says_why_it_is_not_attached() -
     shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
     shell.says(&format!("({status} -o json 2>/dev/null || true) | jq -c .learned"), "[]").await?;
     assert!(cluster.job("n1")?.errors().contains("no connection to the parent"));
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_leaves_a_relay_that_is_cut_off() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 2, ..Shape::of(1, 1) }).await?;
+    let (shell, status) = (cluster.shell()?, "kraken agent status -c n1/kraken.toml");
+    let (r1, r2) = (cluster.sync("r1")?, cluster.sync("r2")?);
+    let parents =
+        |of, list| format!("sed -i 's/^parents = .*/parents = [{list}]/' {of}/kraken.toml");
+    for node in ["n1", "r1", "r2"] {
+        cluster.kill9(node)?;
+    }
+    shell.run(&parents("n1", format!("\"{r1}\", \"{r2}\""))).await?;
+    cluster.start_node("r1")?;
+    cluster.start_node("n1")?;
+    arrives(&shell, "first").await?;
+
+    cluster.kill9("r1")?;
+    shell.run(&parents("r1", format!("\"{}\"", ports::free()?))).await?;
+    cluster.start_node("r1")?;
+    shell.soon(&format!("! {status}"), &format!("its parent {r1} reaches no quorum")).await?;
+    cluster.start_node("r2")?;
+    arrives(&shell, "second").await?;
+    shell.says(status, &format!("parent: {r2}")).await?;
     cluster.pass()
 }
 

@@ -97,8 +97,8 @@ pub enum Frame {
     Members(Vec<String>),
     /// Child to parent, in place of a Hello: do you have a leader?
     AskLeader,
-    /// The answer. A child that takes the members also gets `false` unasked, which holds until the
-    /// next list of members.
+    /// The answer; a relay gives that of its parent. A child that takes the members also gets it
+    /// unasked when it changes. A list of members implies `true`.
     HasLeader(bool),
 }
 
