@@ -136,13 +136,30 @@ impl Temporary {
         &self.at
     }
 
+    /// Takes the name `path` durably, and fails if that exists.
+    pub fn rename_new(self, path: &Path) -> io::Result<()> {
+        match fs::hard_link(&self.at, path) {
+            // Some file systems have no hard links.
+            Err(_) if path.symlink_metadata().is_err() => self.rename(path, true),
+            Err(_) => Err(io::ErrorKind::AlreadyExists.into()),
+            Ok(()) => {
+                drop(self);
+                sync_parent(path)
+            }
+        }
+    }
+
     /// Takes the place of what is at `path`.
     pub fn rename(mut self, path: &Path, syncs: bool) -> io::Result<()> {
         fs::rename(&self.at, path)?;
         self.placed = true;
-        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        if syncs { sync_folder(folder.unwrap_or(Path::new("."))) } else { Ok(()) }
+        if syncs { sync_parent(path) } else { Ok(()) }
     }
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_folder(folder.unwrap_or(Path::new(".")))
 }
 
 impl Drop for Temporary {
@@ -201,6 +218,18 @@ mod tests {
             assert_eq!(fs::read(&path).unwrap(), bytes);
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, mode);
         }
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn of_two_new_files_only_the_first_gets_the_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a");
+        let [one, two] = [b"one", b"two"].map(|it| Fresh::beside(&path, it).unwrap());
+        one.close(false).unwrap().rename_new(&path).unwrap();
+        let error = two.close(false).unwrap().rename_new(&path).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&path).unwrap(), b"one");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 

@@ -66,11 +66,10 @@ async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> R
         let words = format!("{} already exists", file.display());
         return Err(Failure::failed(words).hint("give the name of a new file"));
     }
-    let part = beside(file);
-    let fetched = fetch(client, &part, stale).await?;
-    let verified = check(&part)?;
+    let fetched = fetch(client, file, stale).await?;
+    let verified = check(fetched.path())?;
     fetched
-        .rename(file, true)
+        .rename_new(file)
         .with_context(|| format!("cannot move {} into place", file.display()))?;
     console.print(describe(file, &verified))
 }
@@ -95,16 +94,10 @@ async fn save_to_output(client: &Client, console: &Console, stale: bool) -> Resu
     Ok(())
 }
 
-/// The file in which a backup is until it is whole.
-fn beside(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    name.into()
-}
-
-async fn fetch(client: &Client, part: &Path, stale: bool) -> Result<Temporary, Failure> {
-    let named = || format!("cannot write {}", part.display());
-    let out = Fresh::at(part, 0o600).with_context(named)?;
+/// Downloads a backup beside `file`, under a name that no other command uses.
+async fn fetch(client: &Client, file: &Path, stale: bool) -> Result<Temporary, Failure> {
+    let named = || format!("cannot write {}", file.display());
+    let out = Fresh::beside(file, &[]).with_context(named)?;
     let mut backup = client.cluster_save(stale).await?;
     while let Some(piece) = backup.next().await? {
         out.file().write_all(&piece).with_context(named)?;
