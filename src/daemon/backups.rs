@@ -85,7 +85,7 @@ impl Backups {
             let entries = fs::read_dir(folder).into_iter().flatten().flatten();
             Ok(entries.filter_map(|it| it.file_name().into_string().ok()).collect::<Vec<_>>())
         });
-        let series = Series::of(cluster, &self.member, &names.await?, now);
+        let series = Series::of((cluster, quorum.epoch()), &self.member, &names.await?, now);
         backup_metrics::saved(series.newest());
         if now < series.newest().map_or(first, |it| it + self.every) {
             return Ok(());

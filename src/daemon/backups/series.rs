@@ -1,11 +1,12 @@
 //! The scheduled backups of one member of one cluster, known by the names of their files.
 //!
 //! Members and clusters may share a folder, and a new cluster may inherit that of a lost one. So
-//! only files with this very cluster and member in their name are counted and deleted.
+//! only files with this very cluster, epoch and member in their name are counted and deleted. A
+//! restored copy has another epoch, and so never deletes the backups of its original.
 
 use std::time::SystemTime;
 
-use kraken_engine::model::id::{ClusterId, Name};
+use kraken_engine::model::id::{ClusterId, Epoch, Name};
 
 const SUFFIX: &str = ".backup";
 
@@ -30,8 +31,14 @@ fn read_stamp(text: &str) -> Option<SystemTime> {
 }
 
 impl Series {
-    pub(super) fn of(cluster: ClusterId, member: &Name, names: &[String], now: SystemTime) -> Self {
-        let prefix = format!("kraken-{:x}-{member}-", cluster.get());
+    pub(super) fn of(
+        (cluster, epoch): (ClusterId, Epoch),
+        member: &Name,
+        names: &[String],
+        now: SystemTime,
+    ) -> Self {
+        let epoch = if epoch.is_first() { String::new() } else { format!(".{epoch}") };
+        let prefix = format!("kraken-{:x}{epoch}-{member}-", cluster.get());
         let dated = names.iter().filter_map(|name| {
             Some((read_stamp(name.strip_prefix(&prefix)?.strip_suffix(SUFFIX)?)?, name.clone()))
         });
@@ -80,7 +87,11 @@ mod tests {
         ]
         .map(str::to_owned);
         let now = read_stamp("2027-01-04T081500Z").unwrap();
-        let series = Series::of(ClusterId::new(10), &Name::constant("m1"), &names, now);
+        let of =
+            |epoch| Series::of((ClusterId::new(10), epoch), &Name::constant("m1"), &names, now);
+        let (series, restored) = (of(Epoch::FIRST), of(Epoch::new(7)));
+        assert_eq!(restored.next(), "kraken-a.7-m1-2027-01-04T081500Z.backup");
+        assert_eq!(restored.expired(1).count(), 0);
         assert_eq!(series.next(), "kraken-a-m1-2027-01-04T081500Z.backup");
         assert_eq!(series.newest(), read_stamp("2027-01-03T000000Z"));
         let expired = |keep| series.expired(keep).collect::<Vec<_>>();

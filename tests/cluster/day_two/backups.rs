@@ -45,8 +45,11 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     cluster.terminate("m1", PATIENCE).await?;
     cluster.wipe("m1")?;
     cluster.comes_by("m1", None)?;
+    let original = format!("mkdir -p m1/data/backups; cp newest {oldest}");
+    shell.run(&original).await?;
     cluster.start_node("m1")?;
     shell.soon("kraken cluster snapshot restore newest", "is restored").await?;
+    shell.soon(&format!("test -e {oldest} && ls {OWN} | wc -l"), "3").await?;
     shell.soon("kraken get nodes --show-labels", "saved=yes").await?;
     shell.soon("kraken cluster status 2>&1", "m1 lacks 1 of the files").await?;
     shell.run("kraken apply -f site").await?;
