@@ -7,11 +7,12 @@ use std::{
     io::{BufReader, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
+    pin::pin,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use kraken_actors::{
     quorum::{Consistency, Quorum},
@@ -20,6 +21,7 @@ use kraken_actors::{
 use kraken_engine::model::id::Name;
 use kraken_http::backup_metrics;
 use kraken_os::atomic_file::Fresh;
+use rustix::fs::Access;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{sleep, timeout},
@@ -34,6 +36,8 @@ const FIRST_AFTER: Duration = Duration::from_mins(10);
 const CHECK_EVERY: Duration = Duration::from_mins(1);
 /// How long the quorum may take to begin a backup.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
+/// A backup that takes longer is reported as failed, until it ends.
+const HANGS_AFTER: Duration = Duration::from_mins(10);
 /// A backup leaves so many bytes free on the file system of the data folder.
 const RESERVE_BYTES: u64 = 256 << 20;
 
@@ -54,14 +58,18 @@ pub(super) fn start(config: &Config, member: &Name, quorum: Arc<dyn Quorum>) {
     let backups =
         Backups { member: member.clone(), folder: config.backup.folder(&data), data, every, keep };
     task::spawn(async move {
-        let first = SystemTime::now() + every.min(FIRST_AFTER);
+        let first = Instant::now() + every.min(FIRST_AFTER);
+        let patience = every.clamp(2 * QUORUM_TIMEOUT, HANGS_AFTER);
         loop {
-            let failure =
-                backups.save_if_due(&*quorum, first).await.err().map(|it| format!("{it:#}"));
-            if let Some(why) = &failure {
-                tracing::error!(folder = %backups.folder.display(), "no backup was saved: {why}");
-            }
-            backup_metrics::checked(failure);
+            // A save that hangs is not started again: each would keep a thread.
+            let mut saving = pin!(backups.save_if_due(&*quorum, first));
+            let result = loop {
+                match timeout(patience, &mut saving).await {
+                    Ok(result) => break result,
+                    Err(_) => backups.report(Err(anyhow!("the backup folder does not answer"))),
+                }
+            };
+            backups.report(result);
             sleep(every.min(CHECK_EVERY)).await;
         }
     });
@@ -78,16 +86,26 @@ async fn on_thread<T: Send + 'static>(
 }
 
 impl Backups {
-    async fn save_if_due(&self, quorum: &dyn Quorum, first: SystemTime) -> Result<()> {
-        let Some(cluster) = quorum.status().cluster else { return Ok(()) };
+    fn report(&self, result: Result<()>) {
+        let failure = result.err().map(|it| format!("{it:#}"));
+        if let Some(why) = &failure {
+            tracing::error!(folder = %self.folder.display(), "no backup was saved: {why}");
+        }
+        backup_metrics::checked(failure);
+    }
+
+    async fn save_if_due(&self, quorum: &dyn Quorum, first: Instant) -> Result<()> {
         let (folder, now) = (self.folder.clone(), SystemTime::now());
         let names = on_thread(move || {
+            check_writable(&folder)?;
             let entries = fs::read_dir(folder).into_iter().flatten().flatten();
             Ok(entries.filter_map(|it| it.file_name().into_string().ok()).collect::<Vec<_>>())
         });
-        let series = Series::of((cluster, quorum.epoch()), &self.member, &names.await?, now);
+        let names = names.await?;
+        let Some(cluster) = quorum.status().cluster else { return Ok(()) };
+        let series = Series::of((cluster, quorum.epoch()), &self.member, &names, now);
         backup_metrics::saved(series.newest());
-        if now < series.newest().map_or(first, |it| it + self.every) {
+        if series.newest().map_or(Instant::now() < first, |it| now < it + self.every) {
             return Ok(());
         }
         let pieces = timeout(QUORUM_TIMEOUT, quorum.backup(Consistency::Linearizable)).await;
@@ -127,6 +145,14 @@ impl Backups {
         }
         Ok(())
     }
+}
+
+/// Finds a mistyped or missing folder before a backup is due.
+fn check_writable(folder: &Path) -> Result<()> {
+    let parent = folder.parent().filter(|it| !it.as_os_str().is_empty());
+    let needed = if folder.is_dir() { folder } else { parent.unwrap_or(Path::new(".")) };
+    rustix::fs::access(needed, Access::WRITE_OK)
+        .with_context(|| format!("cannot write to {}", needed.display()))
 }
 
 fn free_bytes(folder: &Path) -> Result<u64> {

@@ -8,13 +8,14 @@ use kraken_testkit::{
 
 use crate::KRAKEN;
 
+const SCHEDULE: &str = "[backup]\nevery = \"1s\"\nkeep = 2\n";
 const OWN: &str = "m1/data/backups/kraken-*-m1-20[2-9]*.backup";
 const FAILURES: &str =
     "curl -s http://$HTTP/metrics | grep -c '^kraken_backup_failures_total [1-9]'";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> Result<()> {
-    let more = "[backup]\nevery = \"1s\"\nkeep = 2\n".to_owned();
+    let more = SCHEDULE.to_owned();
     let mut cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
     let shell = cluster.shell()?;
     shell.run("kraken label m1 saved=yes").await?;
@@ -45,14 +46,26 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     cluster.terminate("m1", PATIENCE).await?;
     cluster.wipe("m1")?;
     cluster.comes_by("m1", None)?;
-    let original = format!("mkdir -p m1/data/backups; cp newest {oldest}");
-    shell.run(&original).await?;
+    // The restored cluster keeps its own two backups, and those of the earlier epoch.
+    shell.run(&format!("mkdir -p m1/data/backups; cp newest {oldest}")).await?;
+    shell.run(&format!("echo '{SCHEDULE}' >> m1/kraken.toml")).await?;
     cluster.start_node("m1")?;
     shell.soon("kraken cluster snapshot restore newest", "is restored").await?;
-    shell.soon(&format!("test -e {oldest} && ls {OWN} | wc -l"), "3").await?;
+    let restored = "ls m1/data/backups/kraken-*.*-m1-*.backup | sed -n 1p";
+    shell.soon(restored, ".backup").await?;
+    let first = shell.run(restored).await?;
+    shell.soon(&format!("test ! -e {first} && ls {oldest}"), ".backup").await?;
     shell.soon("kraken get nodes --show-labels", "saved=yes").await?;
     shell.soon("kraken cluster status 2>&1", "m1 lacks 1 of the files").await?;
     shell.run("kraken apply -f site").await?;
     shell.soon("kraken cluster status 2>&1 | grep -q warning || echo none", "none").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_folder_is_reported_before_a_backup_is_due() -> Result<()> {
+    let more = "[backup]\nfolder = \"/no/such/backups\"\n".to_owned();
+    let cluster = TestCluster::start(KRAKEN, &Shape { more, ..Shape::of(1, 0) }).await?;
+    cluster.shell()?.soon("kraken cluster status 2>&1", "cannot write to /no/such").await?;
     cluster.pass()
 }

@@ -71,7 +71,7 @@ fn concerns(api: &Api) -> Vec<Concern> {
     let (node, missing) = (&api.node, api.images.missing());
     let backups = backup_metrics::failure().map(|why| Concern {
         message: format!("the scheduled backups of {node} fail: {why}"),
-        fix: "check backup.folder and its disk there; the backup is tried again within a minute"
+        fix: "check the quorum, backup.folder and its disk; it is tried again within a minute"
             .to_owned(),
     });
     let blobs = (missing > 0).then(|| Concern {
