@@ -51,13 +51,20 @@ impl Args {
             findings.extend(installation.check().await);
         }
         let client = servers.hasty(ANSWER_WITHIN)?;
-        let member = installed.iter().find(|it| it.role == Role::Server);
-        if client.servers() != [SERVER] || findings.is_empty() {
+        let is_named = client.servers() != [SERVER] || findings.is_empty();
+        if is_named {
             findings.extend(cluster::check(&client, None).await);
-        } else if let Some(member) = member.filter(|member| member.pid.is_some()) {
+        }
+        if let Some(member) =
+            installed.iter().find(|it| it.role == Role::Server && it.pid.is_some())
+        {
             let socket = format!("unix:{}/kraken.sock", member.config.node.data.display());
             let client = Client::with(&[socket], client.settings().clone())?;
-            findings.extend(cluster::check(&client, Some(member)).await);
+            findings.extend(if is_named {
+                Vec::from_iter(cluster::check_local_quorum(&client).await)
+            } else {
+                cluster::check(&client, Some(member)).await
+            });
         }
         console.print(match self.output.output {
             Format::Json => json(&findings)?,

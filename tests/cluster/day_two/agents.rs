@@ -74,6 +74,7 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     shell.soon("kraken cluster remove m1", "is removed").await?;
     cluster.start_node("m1")?;
     shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
+    shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, reaches no quorum").await?;
     cluster.start_node("n1")?;
     arrives(&shell, "moved").await?;
     assert!(cluster.job("n1")?.errors().contains("it reaches no quorum, but"));

@@ -285,6 +285,18 @@ pub(super) fn quorum(cluster: &ClusterView, is_ready: bool) -> Vec<Finding> {
                    an installed cluster\" in the manual";
         return vec![Failed.of("cluster", format!("{} is in no cluster", cluster.node), fix)];
     }
+    let (node, is_listed) =
+        (&cluster.node, cluster.members.iter().any(|it| it.name == cluster.node));
+    if !is_listed && !cluster.members.is_empty() {
+        let fix = format!("stop {node}, and destroy its data folder");
+        return vec![Failed.of("cluster", format!("{node} was removed from its cluster"), fix)];
+    }
+    // Another member has answered that it is ready.
+    if is_ready && cluster.leader.is_none() {
+        let message = format!("{node} has no leader, although the quorum works without it");
+        let fix = format!("if {node} was removed, stop it; else check its network and firewall");
+        return vec![Failed.of("cluster", message, fix)];
+    }
     let mut findings = vec![if is_ready {
         Finding::ok("cluster", "the quorum works")
     } else {

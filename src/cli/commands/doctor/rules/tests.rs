@@ -98,12 +98,14 @@ fn the_problems_of_a_quorum_are_found() {
     };
     let healthy: ClusterView = serde_json::from_value(json!({
         "cluster": 1, "role": "LEADER", "term": 1, "revision": 1, "applied": 1, "lastLog": 1,
-        "node": "m1", "version": "", "epoch": 1, "level": 1,
+        "node": "m1", "version": "", "epoch": 1, "level": 1, "leader": 1,
         "members": [member("m1"), member("m2"), member("m3")],
     }))
     .unwrap();
-    let rows: [(Change, bool, &str); 6] = [
+    let rows: [(Change, bool, &str); 8] = [
         (|_| {}, true, ""),
+        (|it| it.leader = None, true, "Failed: m1 has no leader"),
+        (|it| drop(it.members.remove(0)), true, "Failed: m1 was removed"),
         (|_| {}, false, "Failed: the quorum does not work"),
         (|it| it.cluster = None, false, "Failed: m1 is in no cluster"),
         (|it| it.members[2].voter = false, true, "Warning: 2 voting members"),
