@@ -64,7 +64,10 @@ pub(crate) async fn learn(client: &Client, at_once: bool) {
         return;
     }
     let mut members = Members::of(&login);
-    if let Ok(Ok(cluster)) = timeout(ANSWER_WITHIN, client.cluster()).await {
+    // A member without a leader may have been removed, and have an outdated list.
+    if let Ok(Ok(cluster)) = timeout(ANSWER_WITHIN, client.cluster()).await
+        && cluster.leader.is_some()
+    {
         let is_local = servers.iter().filter_map(|url| address(url)).all(|it| is_loopback(&it));
         let all = cluster.members.iter().filter_map(|it| address(&it.http));
         let usable: Vec<String> = all.filter(|it| is_local || !is_loopback(it)).collect();

@@ -19,7 +19,11 @@ use kraken_types::view::{
 use serde_json::json;
 
 use super::Session;
-use crate::{exit::Failure, paths, remote::logins};
+use crate::{
+    exit::Failure,
+    paths,
+    remote::{logins, members},
+};
 
 /// Log in with a user token or through an OpenID Connect provider
 #[derive(Debug, clap::Args)]
@@ -64,7 +68,9 @@ impl Args {
                 .filter(|url| !url.contains("//127.") && !url.contains("//[::1]")),
         );
         logins::keep(&login.keep(), &servers)?;
-
+        if !who.roles.is_empty() {
+            members::learn(&client, true).await;
+        }
         at.say(format!("logged in as {}", who.subject))
     }
 }
