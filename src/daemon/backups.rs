@@ -136,6 +136,7 @@ impl Backups {
         }
         let written = fresh.close(true)?;
         let header = kraken_raft::verify(BufReader::new(File::open(&part)?))?.header;
+        ensure!(header.epoch == series.epoch, "the cluster was restored meanwhile");
         written.rename(&file, true)?;
         tracing::info!(file = %file.display(), revision = %header.revision, "saved a backup");
         for old in series.expired(self.keep) {

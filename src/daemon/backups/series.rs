@@ -12,6 +12,7 @@ const SUFFIX: &str = ".backup";
 
 /// The files of a series at one moment.
 pub(super) struct Series {
+    pub(super) epoch: Epoch,
     prefix: String,
     now: SystemTime,
     /// Oldest first. A file from the future is left out: the clock was or is wrong.
@@ -37,14 +38,14 @@ impl Series {
         names: &[String],
         now: SystemTime,
     ) -> Self {
-        let epoch = if epoch.is_first() { String::new() } else { format!(".{epoch}") };
-        let prefix = format!("kraken-{:x}{epoch}-{member}-", cluster.get());
+        let suffix = if epoch.is_first() { String::new() } else { format!(".{epoch}") };
+        let prefix = format!("kraken-{:x}{suffix}-{member}-", cluster.get());
         let dated = names.iter().filter_map(|name| {
             Some((read_stamp(name.strip_prefix(&prefix)?.strip_suffix(SUFFIX)?)?, name.clone()))
         });
         let mut files: Vec<_> = dated.filter(|(time, _)| *time <= now).collect();
         files.sort();
-        Self { prefix, now, files }
+        Self { epoch, prefix, now, files }
     }
 
     pub(super) fn newest(&self) -> Option<SystemTime> {
