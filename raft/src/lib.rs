@@ -46,6 +46,6 @@ pub use self::{
         SEGMENT_BYTES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, SNAPSHOT_BYTES, SNAPSHOT_ENTRIES,
         Timers,
     },
-    recover::{Recovered, recover},
+    recover::{Recovered, other_members, recover},
     status::{Member, Role, Standing, Standings, Status, Which},
 };

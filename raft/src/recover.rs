@@ -7,7 +7,10 @@
 
 use std::path::{Path, PathBuf};
 
-use kraken_engine::model::id::{ClusterId, Epoch, Revision};
+use kraken_engine::{
+    model::id::{ClusterId, Epoch, Revision},
+    store::Store,
+};
 use kraken_os::atomic_file::sync_folder;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -22,6 +25,7 @@ use crate::{
     log::{Log, Site},
     machine::{Shared, Snapshots},
     options::SEGMENT_BYTES,
+    types::{LogId, StoredMembership},
 };
 
 /// What was recovered.
@@ -45,6 +49,31 @@ pub struct Recovered {
 /// be using the folder; the other members must never be started again as they are. What is not
 /// finished when this ends early has changed nothing and can be repeated.
 pub async fn recover(data: &Path) -> Result<Recovered, StartError> {
+    let (member, (store, last, membership)) = replay(data).await?;
+    let peer = membership.get_node(&member).cloned();
+    let peer = peer.ok_or_else(|| StartError::Removed { path: data.to_owned() })?;
+    let (index, term) = (last.index, *last.leader_id);
+    let (cluster, old) = (store.cluster(), store.epoch());
+    let objects = store.objects().count() as u64;
+
+    // Where the old folder will be, the new one is made: as long as this epoch is the one in use,
+    // nothing else can be there but what an earlier attempt left.
+    let kept = beside(data, old);
+    let begun = begin(&kept, Genesis { store, index, term, peer }).await?;
+    exchange(data, &kept)?;
+    let genesis::Begun { epoch, revision } = begun;
+    Ok(Recovered { cluster, epoch, held: Revision::new(index), revision, objects, kept })
+}
+
+/// The names and HTTP URLs of the other members that the one in a data folder knows.
+pub async fn other_members(data: &Path) -> Result<Vec<(String, String)>, StartError> {
+    let (member, (_, _, membership)) = replay(data).await?;
+    let others = membership.nodes().filter(|(id, _)| **id != member);
+    Ok(others.map(|(_, peer)| (peer.name.clone(), peer.http.clone())).collect())
+}
+
+/// The member in a data folder, and its state after its whole log.
+async fn replay(data: &Path) -> Result<(u64, (Store, LogId, StoredMembership)), StartError> {
     let folder = Folder::open_old(data)?;
     let identity = folder.sound_identity()?.filter(|identity| identity.phase == Phase::Member);
     let identity = identity.ok_or_else(|| StartError::Nobody { path: data.to_owned() })?;
@@ -64,20 +93,7 @@ pub async fn recover(data: &Path) -> Result<Recovered, StartError> {
     writer.stop().await;
     replayed?;
     let held = shared.held_last().ok_or_else(|| StartError::Nobody { path: data.to_owned() })?;
-    let (store, last, membership) = held;
-    let peer = membership.get_node(&member).cloned();
-    let peer = peer.ok_or_else(|| StartError::Removed { path: data.to_owned() })?;
-    let (index, term) = (last.index, *last.leader_id);
-    let (cluster, old) = (store.cluster(), store.epoch());
-    let objects = store.objects().count() as u64;
-
-    // Where the old folder will be, the new one is made: as long as this epoch is the one in use,
-    // nothing else can be there but what an earlier attempt left.
-    let kept = beside(data, old);
-    let begun = begin(&kept, Genesis { store, index, term, peer }).await?;
-    exchange(data, &kept)?;
-    let genesis::Begun { epoch, revision } = begun;
-    Ok(Recovered { cluster, epoch, held: Revision::new(index), revision, objects, kept })
+    Ok((member, held))
 }
 
 async fn begin(folder: &Path, genesis: Genesis) -> Result<genesis::Begun, StartError> {

@@ -6,7 +6,6 @@ use anyhow::Result;
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
-    ports,
     shell::Shell,
 };
 
@@ -72,6 +71,8 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     cluster.kill9("n1")?;
     cluster.kill9("m1")?;
     shell.soon("kraken cluster remove m1", "is removed").await?;
+    let recover = "kraken cluster recover --data m1/data --others-are-lost";
+    shell.fails(recover, "has a working quorum").await?;
     cluster.start_node("m1")?;
     shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
     shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, reaches no quorum").await?;
@@ -98,22 +99,19 @@ async fn an_agent_behind_a_relay_stays_there_and_says_why_it_is_not_attached() -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_leaves_a_relay_that_is_cut_off() -> Result<()> {
-    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 2, ..Shape::of(1, 1) }).await?;
+    let mut cluster = TestCluster::start(KRAKEN, &Shape { relays: 3, ..Shape::of(1, 1) }).await?;
     let (shell, status) = (cluster.shell()?, "kraken agent status -c n1/kraken.toml");
-    let (r1, r2) = (cluster.sync("r1")?, cluster.sync("r2")?);
-    let parents =
-        |of, list| format!("sed -i 's/^parents = .*/parents = [{list}]/' {of}/kraken.toml");
-    for node in ["n1", "r1", "r2"] {
+    let (r1, r2, r3) = (cluster.sync("r1")?, cluster.sync("r2")?, cluster.sync("r3")?);
+    cluster.kill9("r2")?;
+    for (node, parents) in [("r1", format!("\"{r3}\"")), ("n1", format!("\"{r1}\", \"{r2}\""))] {
         cluster.kill9(node)?;
+        let edit = format!("sed -i 's/^parents = .*/parents = [{parents}]/' {node}/kraken.toml");
+        shell.run(&edit).await?;
+        cluster.start_node(node)?;
     }
-    shell.run(&parents("n1", format!("\"{r1}\", \"{r2}\""))).await?;
-    cluster.start_node("r1")?;
-    cluster.start_node("n1")?;
     arrives(&shell, "first").await?;
 
-    cluster.kill9("r1")?;
-    shell.run(&parents("r1", format!("\"{}\"", ports::free()?))).await?;
-    cluster.start_node("r1")?;
+    cluster.kill9("r3")?;
     shell.soon(&format!("! {status}"), &format!("its parent {r1} reaches no quorum")).await?;
     cluster.start_node("r2")?;
     arrives(&shell, "second").await?;

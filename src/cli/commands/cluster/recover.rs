@@ -1,15 +1,26 @@
 //! `kraken cluster recover`: a quorum that has lost its majority for good goes on with one member.
 
-use std::path::PathBuf;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Context as _;
-use kraken_raft::recover;
+use futures_util::{FutureExt as _, future::join_all};
+use kraken_actors::registrar::IDENTITY_FOLDER;
+use kraken_client::{Client, Credentials, Settings};
+use kraken_raft::{other_members, recover};
+use kraken_tls::web::Roots;
 
 use crate::{
     daemon::{self, server::RAFT_FOLDER},
     exit::{Exit, Failure},
+    remote::logins,
     terminal::console::Console,
 };
+
+/// How long another member may take to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Make one member the whole quorum, after the others are lost permanently
 ///
@@ -40,6 +51,16 @@ impl Args {
             return Err(Failure::failed(words).hint("give its node.data"));
         }
         let _lock = daemon::lock(&self.data)?;
+        let others = other_members(&data).await.context("nothing was changed")?;
+        let asked = others
+            .iter()
+            .map(|(name, url)| has_leader(&self.data, url).map(move |it| it.then_some(name)));
+        if let Some(name) = join_all(asked).await.into_iter().flatten().next() {
+            let words = format!("nothing was changed, because {name} has a working quorum");
+            let hint =
+                "replace this member instead; see \"Recover an installed cluster\" in the manual";
+            return Err(Failure::new(Exit::Refused, words).hint(hint));
+        }
         let recovered = recover(&data).await.context("nothing was changed")?;
         console.print(format!(
             "cluster {:x} continues in epoch {} at revision {}, with {} objects as of revision \
@@ -52,5 +73,20 @@ impl Args {
             recovered.held,
             recovered.kept.display(),
         ))
+    }
+}
+
+/// Whether a member says that it is ready, which needs no login. With a CA in the data folder, only
+/// a member of the same cluster is believed.
+async fn has_leader(data: &Path, url: &str) -> bool {
+    let mut credentials = Credentials::default();
+    credentials.roots = Roots::read(&data.join(IDENTITY_FOLDER).join("ca.pem")).ok();
+    let urls =
+        if credentials.roots.is_some() { logins::with_tls(&[url]) } else { vec![url.to_owned()] };
+    let (timeout, patience) = (ANSWER_WITHIN, Duration::ZERO);
+    let settings = Settings { connect_timeout: timeout, timeout, patience, ..Settings::default() };
+    match Client::with_credentials(&urls, settings, credentials) {
+        Ok(client) => client.ready().await.is_ok(),
+        Err(_) => false,
     }
 }
