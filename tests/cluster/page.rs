@@ -594,6 +594,17 @@ async fn profile_is_rolled_out_and_its_log_is_read(scene: &Scene) -> Result<()> 
         page.shows(text).await?;
     }
     scene.pictures_if_axe("rollouts").await?;
+    // A dialog does not resume a write that has come after it was opened.
+    page.click_text("Resume…").await?;
+    let mut later = profile.clone();
+    later["node"]["services"]["hello"]["env"] = json!({ "LATER": "yes" });
+    scene.post("/v1/apply", &json!({ "kind": "profile", "name": "base", "cfg": later })).await?;
+    page.click_text("Resume").await?;
+    page.shows("the rollout has changed").await?;
+    page.click_text("Cancel").await?;
+    for text in ["LATER", "Paused", "1 of 2 updated"] {
+        page.shows(text).await?;
+    }
     page.click_text("Resume…").await?;
     page.click_text("Resume").await?;
     page.shows("2 of 2 updated").await?;

@@ -2,7 +2,7 @@
 // and buttons to pause, resume, retry and undo it.
 
 import { confirm } from './act.js';
-import { get, send } from './api.js';
+import { get, Problem, send } from './api.js';
 import { detail } from './detail.js';
 import { changes } from './diff.js';
 import { button, el, muted, pairs } from './dom.js';
@@ -45,6 +45,14 @@ async function rolloutsOf(policies) {
   });
 }
 
+/** A dialog may have been open for long: it acts only on the rollout that it was opened for. */
+async function requireUnchanged({ policy, state, revision }, refresh) {
+  const now = (await get('/v1/rollouts')).items.find((it) => it.policy === policy);
+  if (now?.state === state && now.revision === revision) return;
+  refresh();
+  throw new Problem(409, 'conflict', 'Nothing was done, because the rollout has changed. Close this dialog and review it.');
+}
+
 function control({ name, cfg, nodes, state }, refresh) {
   const resumes = state === 'Paused';
   if (!resumes && (!nodes || ['Done', 'Stopped'].includes(state))) return null;
@@ -55,6 +63,7 @@ function control({ name, cfg, nodes, state }, refresh) {
     tells: resumes ? 'The rollout continues with the nodes that are waiting.' : 'No more nodes get the change until you resume the rollout. Nodes in flight finish.',
     more: nodes?.waiting && el('p', { class: 'targets' }, 'Waiting: ', el('code', {}, nodes.waiting)),
     act: async () => {
+      if (nodes && resumes) await requireUnchanged(nodes, refresh);
       if (nodes) await send('POST', `/v1/rollouts/${policy}/${verb.toLowerCase()}`);
       else await send('PATCH', `${pathOf('policy')}/${policy}`, { resume: (cfg.resume ?? 0) + 1 });
       refresh();
@@ -63,11 +72,12 @@ function control({ name, cfg, nodes, state }, refresh) {
   }), { class: resumes && 'main', 'aria-label': `${verb} the rollout of policy ${name}` });
 }
 
-function retry({ name, state }, refresh) {
+function retry({ name, nodes, state }, refresh) {
   return state === 'Stopped' && button('Retry…', () => confirm({
     title: `Retry the rollout of policy ${name}`, verb: 'Retry',
     tells: 'The failed nodes try the change again. If it works, the rollout continues.',
     act: async () => {
+      await requireUnchanged(nodes, refresh);
       await send('POST', `/v1/rollouts/${encodeURIComponent(name)}/retry`);
       refresh();
       return `Retry requested for the rollout of policy ${name}.`;
