@@ -95,3 +95,18 @@ async fn sets_of_labels_choose_nodes_in_every_command() -> Result<()> {
     shell.fails(profile, "works only in commands and queries").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_shows_a_node_that_a_rollout_holds_as_waiting() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    let shell = cluster.shell()?;
+    let policy =
+        "{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 pause}}";
+    shell.run(&format!("kraken label 'n[1-2]' role=web; kraken apply -f - <<<'{policy}'")).await?;
+    let watch = "curl -sN -m 60 \"http://$HTTP/v1/watch?names=n2&states=dsc\" >watch 2>&1";
+    shell.run(&format!("kraken wait 'n[1-2]'; {watch} &")).await?;
+    shell.soon("cat watch", "BOOKMARK").await?;
+    shell.run("kraken set 'n[1-2]' files/a/state=ABSENT files/a/path=$PWD/a").await?;
+    shell.soon("cat watch", "the rollout of policy web").await?;
+    cluster.pass()
+}

@@ -8,6 +8,7 @@
 //! A browser that has lost its stream comes again by itself, with the `id` of the last event that
 //! it got. Where that is too old it is told so by a line, as by a problem it would end for good.
 
+mod held;
 mod past;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -371,6 +372,9 @@ impl Watcher {
             return Ok(());
         }
         let before = std::mem::replace(&mut self.revision, revision);
+        if self.wanted.dsc {
+            self.dirty.mark(held::changed(changes));
+        }
         if !self.wanted.cfg {
             return Ok(());
         }
@@ -431,7 +435,8 @@ impl Watcher {
                     found.map(|object| (object.clone(), fleet.dsc(object.uid))).collect();
                 (fleet.catalog().clone(), seen)
             };
-            let (catalog, seen) = self.shared.api.state.read(look).await.map_err(|_| Gone)?;
+            let (catalog, mut seen) = self.shared.api.state.read(look).await.map_err(|_| Gone)?;
+            held::mark(&*self.shared.api.quorum, &mut seen).await;
             let now = self.shared.api.clock.moment();
             let setting = Setting { catalog: &catalog, shown: Shown::Dsc, now };
             let narrowed = self.lines.narrowed().await?;
