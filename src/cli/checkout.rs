@@ -1,7 +1,8 @@
 //! The git commit from which manifests are applied, as it is recorded in the note of a write.
 
 use std::{
-    fmt,
+    collections::BTreeSet,
+    env, fmt,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     time::{Duration, UNIX_EPOCH},
@@ -9,7 +10,7 @@ use std::{
 
 use kraken_client::Client;
 
-use crate::terminal::console::Console;
+use crate::{exit::Failure, terminal::console::Console};
 
 /// How many of the latest writes are searched for a commit.
 const WRITES_SEARCHED: usize = 1_000;
@@ -55,6 +56,10 @@ pub(super) struct Checkout {
 fn git(folder: &Path, arguments: &[&str]) -> Option<Output> {
     let mut command = Command::new("git");
     command.args(["--no-optional-locks", "-c", "core.fsmonitor=false", "-C"]).arg(folder);
+    // A hook of git sets it, and git would then take the folder for the top of the checkout.
+    if env::var_os("GIT_WORK_TREE").is_none() {
+        command.env_remove("GIT_DIR");
+    }
     command.args(arguments).stdin(Stdio::null()).output().ok()
 }
 
@@ -69,6 +74,38 @@ fn repository_name(origin: &str) -> String {
     let mut parts = path.rsplit(['/', ':', '@']).map(|it| it.trim_end_matches(".git"));
     let last = parts.find(|it| !matches!(*it, "" | ".")).unwrap_or_default();
     last.replace(char::is_whitespace, "-").chars().take(NAME_CHARS_MAX).collect()
+}
+
+/// The first submodule or sparse file below a folder that is not checked out, unless it is hidden
+/// or ignored.
+fn first_missing(folder: &Path) -> Option<PathBuf> {
+    let list = |options: &[&str]| git_text(folder, &[&["ls-files", "-z", "-t"], options].concat());
+    let ignored = list(&["--cached", "--ignored", "--exclude-per-directory=.krakenignore"])?;
+    let (ignored, all): (BTreeSet<&str>, _) =
+        (ignored.split('\0').collect(), list(&["--recurse-submodules"])?);
+    all.split('\0').filter(|it| !ignored.contains(it)).find_map(|entry| {
+        let (tag, name) = entry.split_once(' ').filter(|it| !it.1.starts_with('.'))?;
+        let path = folder.join(name);
+        // Git tracks no folders but submodules.
+        let is_missing = match path.symlink_metadata() {
+            Ok(found) => found.is_dir() && path.read_dir().ok()?.next().is_none(),
+            Err(_) => tag == "S",
+        };
+        is_missing.then_some(path)
+    })
+}
+
+/// Refuses a folder that is only partly checked out: what is missing would count as deleted.
+pub(super) fn require_complete(named: &[PathBuf]) -> Result<(), Failure> {
+    let Some(path) = named.iter().filter(|it| it.is_dir()).find_map(|it| first_missing(it)) else {
+        return Ok(());
+    };
+    let words =
+        format!("{} is in git but not checked out, and would count as deleted", path.display());
+    Err(Failure::failed(words).hint(
+        "run `git submodule update --init --recursive` or `git sparse-checkout disable`, or list it \
+         in .krakenignore",
+    ))
 }
 
 impl Checkout {

@@ -18,7 +18,7 @@ use kraken_types::view::{
 use super::diff;
 use crate::{
     cli::{
-        checkout::Checkout,
+        checkout::{self, Checkout},
         complete,
         manifests::{Manifests, SetArgs},
         selection::{Scope, Word},
@@ -72,6 +72,7 @@ impl Args {
             return self.exit(!steps(&plan.plan).is_empty());
         }
         let manifests = Manifests::read(&self.file)?;
+        checkout::require_complete(&self.file)?;
         manifests.warn(console);
         if let Some(checkout) = Checkout::of(&self.file, console) {
             checkout.warn_if_behind(client, console).await;

@@ -45,6 +45,33 @@ async fn apply_records_its_commit_and_warns_only_of_a_checkout_that_lacks_the_la
     cluster.pass()
 }
 
+const SUBMODULES: &str = r#"git() {
+  command git -c user.name=a -c user.email=a@example.org -c protocol.file.allow=always "$@"
+}
+for name in db site; do
+  git init -q $name; echo "{kind: profile, name: $name}" > $name/$name.yaml
+  git -C $name add .; git -C $name commit -qm 1
+done
+mkdir site/web; echo "{kind: profile, name: web}" > site/web/web.yaml
+git -C site submodule -q add ../db; git -C site add .; git -C site commit -qm 2
+git clone -q site plain
+git clone -q --recurse-submodules site sparse; git -C sparse sparse-checkout set db"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_is_only_partly_checked_out_prunes_nothing() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    let shell = cluster.shell()?;
+    let apply = |folder: &str| format!("kraken apply -f {folder} --set-name site --prune --yes");
+    shell.run(SUBMODULES).await?;
+    shell.says(&apply("site"), "3 objects changed").await?;
+    shell.fails(&apply("plain"), "plain/db is in git but not checked out").await?;
+    shell.fails(&apply("sparse"), "sparse/web/web.yaml is in git but not").await?;
+    shell.says(&apply("site"), "nothing to change").await?;
+    shell.run("echo db > plain/.krakenignore; rm plain/web/web.yaml").await?;
+    shell.says(&apply("plain"), "prune profile/db prune profile/web").await?;
+    cluster.pass()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_role_that_may_only_plan_changes_nothing_and_reads_no_file() -> Result<()> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
