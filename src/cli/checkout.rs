@@ -14,10 +14,17 @@ use crate::{exit::Failure, terminal::console::Console};
 
 /// How many of the latest writes are searched for a commit.
 const WRITES_SEARCHED: usize = 1_000;
+/// Most commits that a checkout is compared with.
+const COMMITS_CHECKED: usize = 8;
 /// Digits of a commit that are recorded.
 const COMMIT_DIGITS: usize = 12;
 /// Characters of a repository's name that are recorded.
 const NAME_CHARS_MAX: usize = 48;
+
+/// What a note says after the commit if a file was named, and not a folder.
+const PARTIAL: &str = " in part";
+/// The same if the checkout differed from the commit.
+const MODIFIED: &str = " with uncommitted changes";
 
 /// A commit, written as `git site@1a2b3c4d5e6f of 2027-01-04T08:15:00Z`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +58,8 @@ pub(super) struct Checkout {
     folder: PathBuf,
     head: Commit,
     is_modified: bool,
+    /// Whether only single files of it are applied.
+    is_partial: bool,
 }
 
 fn git(folder: &Path, arguments: &[&str]) -> Option<Output> {
@@ -128,8 +137,11 @@ impl Checkout {
         let head = git_text(folder, &["log", "-1", "--no-show-signature", "--format=%H %ct"])?;
         let (id, seconds) = head.split_once(' ')?;
         let time = UNIX_EPOCH + Duration::from_secs(seconds.parse::<u32>().ok()?.into());
-        let origin = git_text(folder, &["config", "--get", "remote.origin.url"])
-            .or_else(|| git_text(folder, &["rev-parse", "--show-toplevel"]))?;
+        let remotes = git_text(folder, &["remote"])?;
+        let remote = remotes.lines().find(|it| *it == "origin").or(remotes.lines().next());
+        let url = |name| git_text(folder, &["config", "--get", &format!("remote.{name}.url")]);
+        let shared = ["rev-parse", "--path-format=absolute", "--git-common-dir"];
+        let origin = remote.and_then(url).or_else(|| git_text(folder, &shared))?;
         let head = Commit {
             repository: repository_name(&origin),
             id: id.get(..COMMIT_DIGITS)?.to_owned(),
@@ -140,14 +152,15 @@ impl Checkout {
             |scope: &[&str]| git_text(folder, &[&["status", "--porcelain"], scope].concat());
         let is_modified = !changes(&["--untracked-files=no"])?.is_empty()
             || path.is_dir() && !changes(&["--", "."])?.is_empty();
-        Some(Self { folder: folder.to_owned(), head, is_modified })
+        Some(Self { folder: folder.to_owned(), head, is_modified, is_partial: !path.is_dir() })
     }
 
     /// The note of a write: the commit, then what the user has written.
     pub(super) fn note(&self, typed: Option<&str>) -> String {
-        let modified = if self.is_modified { " with uncommitted changes" } else { "" };
+        let partial = if self.is_partial { PARTIAL } else { "" };
+        let modified = if self.is_modified { MODIFIED } else { "" };
         let typed = typed.map(|it| format!(": {it}")).unwrap_or_default();
-        format!("{}{modified}{typed}", self.head)
+        format!("{}{partial}{modified}{typed}", self.head)
     }
 
     /// Whether HEAD contains a commit; `None` if the checkout cannot tell.
@@ -162,20 +175,38 @@ impl Checkout {
         }
     }
 
-    /// Warns if the checkout lacks the commit that was last applied from its repository.
+    /// Warns if the checkout lacks the commit from which a folder of its repository was last
+    /// applied, or one from which a file was applied since.
     pub(super) async fn warn_if_behind(&self, client: &Client, console: &Console) {
         let Ok(writes) = client.revisions(WRITES_SEARCHED).await else { return };
         let commits =
             writes.items.iter().filter_map(|it| Some((it, Commit::read(it.note.as_ref()?)?)));
-        let mut own = commits.filter(|(_, it)| it.repository == self.head.repository);
-        let Some((write, applied)) = own.next() else { return };
-        if !self.contains(&applied.id).unwrap_or(applied.time <= self.head.time) {
-            console.warning_printer()(&format!(
-                "this checkout does not contain commit {}, which {} applied in revision {}; \
-                 applying it may undo that change, so run `git pull` first",
-                applied.id, write.author, write.revision
-            ));
+        let own = commits.filter(|it| it.1.repository.eq_ignore_ascii_case(&self.head.repository));
+        let mut seen = BTreeSet::new();
+        for (write, applied) in own {
+            let marks = write.note.iter().find_map(|it| it.split(": ").next()).unwrap_or_default();
+            if seen.insert(applied.id.clone())
+                && let Some(lacking) = self.lacks(&applied, marks.ends_with(MODIFIED))
+            {
+                return console.warning_printer()(&format!(
+                    "this checkout does not contain {lacking}, which {} applied in revision {}; \
+                     applying it may undo that change, so run `git pull` first",
+                    write.author, write.revision
+                ));
+            }
+            if !marks.contains(PARTIAL) || seen.len() == COMMITS_CHECKED {
+                return;
+            }
         }
+    }
+
+    /// What the checkout lacks of an applied commit, in words.
+    fn lacks(&self, applied: &Commit, was_modified: bool) -> Option<String> {
+        if was_modified && !self.is_modified && applied.id == self.head.id {
+            return Some(format!("the uncommitted changes to commit {}", applied.id));
+        }
+        let is_contained = self.contains(&applied.id).unwrap_or(applied.time <= self.head.time);
+        (!is_contained).then(|| format!("commit {}", applied.id))
     }
 }
 
@@ -187,7 +218,12 @@ mod tests {
     fn a_note_is_read_back_and_no_other_text_is_taken_for_a_commit() {
         let (id, time) = ("1a2b3c4d5e6f".to_owned(), "2027-01-04T08:15:00Z".to_owned());
         let head = Commit { repository: "site".to_owned(), id, time };
-        let checkout = Checkout { folder: PathBuf::new(), head: head.clone(), is_modified: true };
+        let checkout = Checkout {
+            folder: PathBuf::new(),
+            head: head.clone(),
+            is_modified: true,
+            is_partial: false,
+        };
         assert_eq!(Commit::read(&checkout.note(Some("ask bob@example.org"))), Some(head));
         for note in [
             "git site@--upload=xyz of 2027-01-04T08:15:00Z",

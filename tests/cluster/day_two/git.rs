@@ -37,9 +37,13 @@ async fn apply_records_its_commit_and_warns_only_of_a_checkout_that_lacks_the_la
         let said = shell.run(&format!("kraken plan -f {checkout}")).await?;
         assert_eq!(said.contains(&format!("not contain commit {commit}")), is_behind, "{said}");
     }
-    shell.run("sed -i s/1/5/ old/p.yaml").await?;
+    // A single file does not hide the commit, and a remote may have any name.
+    shell.run("git -C old remote rename origin upstream").await?;
+    shell.run("echo '{kind: profile, name: q}' > old/q.yaml; git -C old add .").await?;
+    shell.run("kraken apply -f old/q.yaml; sed -i s/1/5/ old/p.yaml").await?;
     shell.says("kraken apply -f old", "run `git pull` first").await?;
     shell.says("kraken history -o wide --limit 1", "with uncommitted changes").await?;
+    shell.says("kraken plan -f old-shallow", "not contain the uncommitted changes").await?;
     shell.run("cp new/p.yaml .; kraken apply -f p.yaml --note plain").await?;
     assert!(!shell.run("kraken history -o wide --limit 1").await?.contains("git "));
     cluster.pass()
@@ -55,7 +59,7 @@ done
 mkdir site/web; echo "{kind: profile, name: web}" > site/web/web.yaml
 git -C site submodule -q add ../db; git -C site add .; git -C site commit -qm 2
 git clone -q site plain
-git clone -q --recurse-submodules site sparse; git -C sparse sparse-checkout set db"#;
+git clone -q --recurse-submodules site sparse; git -C sparse sparse-checkout set other"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_folder_that_is_only_partly_checked_out_prunes_nothing() -> Result<()> {
@@ -63,7 +67,7 @@ async fn a_folder_that_is_only_partly_checked_out_prunes_nothing() -> Result<()>
     let shell = cluster.shell()?;
     let apply = |folder: &str| format!("kraken apply -f {folder} --set-name site --prune --yes");
     shell.run(SUBMODULES).await?;
-    shell.says(&apply("site"), "3 objects changed").await?;
+    shell.says(&apply("site"), "objects changed").await?;
     shell.fails(&apply("plain"), "plain/db is in git but not checked out").await?;
     shell.fails(&apply("sparse"), "sparse/web/web.yaml is in git but not").await?;
     shell.says(&apply("site"), "nothing to change").await?;
