@@ -7,6 +7,7 @@ mod moves;
 mod obstacles;
 mod preview;
 mod resources;
+mod templates;
 
 use std::{
     collections::BTreeMap,
@@ -93,7 +94,7 @@ pub(crate) async fn answer(
         let (evaluated, mut unrenderable) = instances::add(&store, &mut plan, &mut moves);
         let (answered, invalid) = preview::add(asker, (&store, &evaluated), &mut plan, &mut moves);
         resources::describe(&store, &plan, &answered, &mut moves);
-        unrenderable.extend(resources::unrenderable(&plan));
+        unrenderable.extend(templates::unrenderable(&store, &plan, &evaluated));
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
         let mut side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
         let unapplied = warnings::unapplied::revocations((&store, &plan.scene.store), || seen);

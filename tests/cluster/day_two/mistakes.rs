@@ -110,3 +110,16 @@ async fn a_watch_shows_a_node_that_a_rollout_holds_as_waiting() -> Result<()> {
     shell.soon("cat watch", "the rollout of policy web").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_fails_on_a_template_that_one_of_many_nodes_cannot_render() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    let shell = cluster.shell()?;
+    let nodes = "{kind: node, name: 'n[001-400]', labels: {role: web, rack: r1}}";
+    let profile = "{kind: profile, name: web, cfg: {selector: role=web, node: \
+        {files: {a: {path: /a, template: 'rack {{ node.labels.rack }}'}}}}}";
+    shell.run(&format!("kraken apply -f - <<<\"{nodes}\"; echo \"{profile}\" > web.yaml")).await?;
+    shell.run("kraken plan -f web.yaml; kraken label n377 rack-").await?;
+    shell.fails("kraken plan -f web.yaml", "cannot render files/a of n377").await?;
+    cluster.pass()
+}

@@ -23,16 +23,11 @@ use kraken_engine::{
 };
 use serde_json::Value as Json;
 
-use super::{
-    moves::Moves,
-    preview::{Answered, changed},
-};
+use super::{moves::Moves, preview::Answered};
 use crate::v1::contents;
 
 /// Most files of which one plan has a diff.
 const DIFFS_MAX: usize = 200;
-/// Most templates that one plan renders in order to find errors.
-const TRIED_TEMPLATES_MAX: usize = 2_000;
 
 /// What becomes of a file that is no longer managed.
 const FILE_FATE: &str = "it is removed if Kraken created it and it is unchanged";
@@ -240,43 +235,10 @@ fn successive_restores(schema: &Schema, cfg: &State) -> Vec<String> {
 
 /// Whether a template does more with a secret than to insert it. That may fail only for the
 /// placeholder which a member has in its place.
-fn processes_secret(cfg: &State, prefix: &str, key: &str) -> bool {
+pub(super) fn processes_secret(cfg: &State, prefix: &str, key: &str) -> bool {
     let source = cfg.text(&[prefix, key].concat()).unwrap_or_default();
     let mut rests = source.split("secret(").skip(1).filter_map(|it| it.split_once(')'));
     rests.any(|it| !it.1.trim_start_matches([' ', '-']).starts_with("}}"))
-}
-
-/// The changed templates that fail, each for the first node. One that lacks only the facts of a
-/// node that has not reported yet does not count.
-pub(super) fn unrenderable(plan: &ChangePlan) -> Vec<String> {
-    let (scene, empty) = (&plan.scene, State::new());
-    let Some(schema) = scene.store.catalog().node_schema() else { return Vec::new() };
-    let (mut all, mut errors) = (Vec::new(), BTreeMap::new());
-    for change in plan.objects.iter().filter(|it| it.object.key.is_node() && !it.removed) {
-        let node = &*change.object;
-        let changed = LazyCell::new(|| {
-            changed(schema, change.before.as_ref().map_or(&empty, |it| &it.cfg), &node.cfg)
-        });
-        let has_facts = || scene.dsc(node.uid).section("/host/").next().is_some();
-        let is_due = |(prefix, key, source): &(&str, &str, &str)| {
-            changed.contains(prefix)
-                && schema.resource_type(prefix).is_some_and(|it| !it.is_absent(&node.cfg, prefix))
-                && (!template::mentions(source, "facts") || has_facts())
-                && !processes_secret(&node.cfg, prefix, key)
-        };
-        let due = template::of_resources(schema, &node.cfg).into_iter().filter(is_due);
-        all.extend(
-            due.map(|(prefix, key, _)| (node, prefix, key)).take(TRIED_TEMPLATES_MAX - all.len()),
-        );
-    }
-    for ((node, prefix, _), result) in all.iter().zip(contents::render(scene, &scene.store, &all)) {
-        if let Some(Err(why)) = result {
-            errors.entry(prefix).or_insert_with(|| {
-                format!("{} of {}: {why}", prefix.trim_matches('/'), node.key.name)
-            });
-        }
-    }
-    errors.into_values().collect()
 }
 
 /// A diff for each Kubernetes object that changes, except Secrets.
