@@ -4,6 +4,7 @@ use std::{env, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
+    PATIENCE,
     cluster::{Shape, TestCluster},
     job::Job,
     kube, needs, ports,
@@ -94,5 +95,25 @@ async fn prometheus_raises_an_alert_for_each_failure_and_fills_the_dashboard() -
     cluster.kill9("m1")?;
     raised(&shell, "KrakenUnreachable").await?;
     raised(&shell, "KrakenMetricsAbsent").await?;
+    cluster.pass()
+}
+
+async fn gauge_is(shell: &Shell, name: &str, value: u32) -> Result<()> {
+    let read = format!("curl -s http://$HTTP/metrics | sed -n 's/^kraken_{name} \\(.*\\)/<\\1>/p'");
+    shell.soon(&read, &format!("<{value}>")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_does_not_return_after_a_power_cut_counts_as_disconnected() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
+    let shell = cluster.shell()?;
+    shell.run("kraken apply -f - <<<'{kind: node, name: never}'").await?;
+    cluster.kill9("n1")?;
+    cluster.terminate("m1", PATIENCE).await?;
+    cluster.start_node("m1")?;
+    gauge_is(&shell, "nodes_attached", 2).await?;
+    gauge_is(&shell, "nodes_disconnected", 1).await?;
+    cluster.start_node("n1")?;
+    gauge_is(&shell, "nodes_disconnected", 0).await?;
     cluster.pass()
 }

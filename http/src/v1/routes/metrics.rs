@@ -17,6 +17,7 @@ use kraken_engine::{
         dsc::Dsc,
         id::{Name, Uid},
         inherit,
+        installation::INSTALLATION_PATH,
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
         program::module_at,
@@ -192,7 +193,10 @@ impl Counts {
             }
             self.attached += u64::from(link == Some(Link::Up.as_str()));
             let power = dsc.and_then(|dsc| dsc.value("/physState")?.as_str());
-            self.lost += u64::from(link == Some(Link::Down.as_str()) && power != Some("POWER_OFF"));
+            // A restart of all members forgets links, but not that an agent has been there.
+            let has_agent = dsc.is_some_and(|it| is_node && it.get(INSTALLATION_PATH).is_some());
+            let is_down = link.map_or(has_agent, |it| it == Link::Down.as_str());
+            self.lost += u64::from(is_down && power != Some("POWER_OFF"));
             *self.phases.entry(phase).or_default() += 1;
             self.last = Some(object.uid);
         }
