@@ -75,8 +75,7 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'kraken_objects_in_phase{job="kraken",instance="m1",phase="BackingOff"}', values: 0+0x9 1 1 0+0x9 1+0x4 0 1+0x4 0 1+0x4 }
-      - { series: 'kraken_objects_in_phase{job="kraken",instance="m1",phase="Converged"}', values: 9+0x40 }
+      - { series: 'kraken_objects_failing{job="kraken",instance="m1"}', values: 0+0x9 1 1 0+0x9 1+0x4 0 1+0x4 0 1+0x4 }
     alert_rule_test:
       - { alertname: KrakenObjectsFailing, eval_time: 20m }
       - alertname: KrakenObjectsFailing
@@ -129,3 +128,43 @@ tests:
             exp_annotations:
               summary: "The certificate of m1 was not renewed."
               description: "Run `kraken doctor` on that member. Renewal needs a quorum and a correct clock."
+
+  - interval: 1m
+    input_series:
+      - { series: 'kraken_raft_has_leader{job="kraken",instance="m1"}', values: 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 1 0+0x3 }
+    alert_rule_test:
+      - { alertname: KrakenMembersFlapping, eval_time: 30m }
+      - alertname: KrakenMembersFlapping
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { job: kraken, severity: warning }
+            exp_annotations:
+              summary: "Members of kraken keep leaving the quorum."
+              description: "Run `kraken cluster status`, and read the log of a member that is away."
+
+  - interval: 1m
+    input_series:
+      - { series: 'kraken_rollout_state{job="kraken",instance="m1",policy="web",state="Running"}', values: 1+0x180 }
+      - { series: 'kraken_rollout_nodes{job="kraken",instance="m1",policy="web",progress="updated"}', values: 0+1x90 90+0x89 }
+    alert_rule_test:
+      - { alertname: KrakenRolloutStalled, eval_time: 120m }
+      - alertname: KrakenRolloutStalled
+        eval_time: 170m
+        exp_alerts:
+          - exp_labels: { job: kraken, policy: web, severity: warning }
+            exp_annotations:
+              summary: "The rollout of policy web makes no progress."
+              description: "Run `kraken rollout status web`, and `kraken why` for its nodes in flight."
+
+  - interval: 1m
+    input_series:
+      - { series: 'kraken_services_crashing{job="kraken",instance="m1"}', values: 1+0x5 0+0x4 1+0x20 }
+    alert_rule_test:
+      - { alertname: KrakenServicesCrashing, eval_time: 20m }
+      - alertname: KrakenServicesCrashing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: kraken, severity: warning }
+            exp_annotations:
+              summary: "Services of kraken keep crashing."
+              description: "Find them with `kraken events`, and read `kraken logs NODE SERVICE`."

@@ -4,7 +4,7 @@ groups:
   - name: kraken
     rules:
       - alert: KrakenUnreachable
-        expr: max by (job) (up) == 0 and on (job) max by (job) (max_over_time(kraken_raft_members[1d]))
+        expr: max by (job) (up) == 0 and on (job) max by (job) (max_over_time(kraken_raft_members[14d]))
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -35,6 +35,13 @@ groups:
           summary: "Members of {{ $labels.job }} that are down or cut off: {{ $value }}."
           description: Run `kraken cluster status`. Stop no other member until it is back.
 
+      - alert: KrakenMembersFlapping
+        expr: changes(sum by (job) (kraken_raft_has_leader)[1h:30s]) >= 20
+        labels: { severity: warning }
+        annotations:
+          summary: Members of {{ $labels.job }} keep leaving the quorum.
+          description: Run `kraken cluster status`, and read the log of a member that is away.
+
       - alert: KrakenRolloutStopped
         expr: max by (job, policy) (kraken_rollout_state{state="Stopped"}) == 1
         labels: { severity: warning }
@@ -42,16 +49,32 @@ groups:
           summary: The rollout of policy {{ $labels.policy }} has stopped.
           description: Run `kraken rollout status {{ $labels.policy }}`, then correct or undo the change.
 
-      # A failing step is retried, so its object is in another phase now and then.
-      - alert: KrakenObjectsFailing
+      - alert: KrakenRolloutStalled
         expr: >-
-          avg_over_time((max by (job) (sum by (job, instance)
-          (kraken_objects_in_phase{phase=~"BackingOff|Stuck|Quarantined"})) > bool 0)[10m:]) > 0.5
+          max by (job, policy) (kraken_rollout_state{state="Running"}) == 1 unless on (job, policy)
+          changes(kraken_rollout_nodes{progress="updated"}[5m]) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The rollout of policy {{ $labels.policy }} makes no progress.
+          description: Run `kraken rollout status {{ $labels.policy }}`, and `kraken why` for its nodes in flight.
+
+      # An object that fails again and again may converge in between.
+      - alert: KrakenObjectsFailing
+        expr: avg_over_time((max by (job) (kraken_objects_failing) > bool 0)[10m:]) > 0.5
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: Nodes or other objects of {{ $labels.job }} keep failing.
           description: Find them with `kraken top`, and ask `kraken why NAME`.
+
+      - alert: KrakenServicesCrashing
+        expr: max by (job) (kraken_services_crashing) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Services of {{ $labels.job }} keep crashing.
+          description: Find them with `kraken events`, and read `kraken logs NODE SERVICE`.
 
       - alert: KrakenNodesDisconnected
         expr: min by (job) (kraken_nodes_disconnected) > 0

@@ -3,12 +3,14 @@
 use std::{env, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::{fleet::journal, model::installation::INSTALLATION_PATH};
 use kraken_testkit::{
     PATIENCE,
     cluster::{Shape, TestCluster},
     job::Job,
     kube, needs, ports,
     shell::Shell,
+    wait_until,
 };
 use serde_json::{Value as Json, json};
 
@@ -108,12 +110,41 @@ async fn a_node_that_does_not_return_after_a_power_cut_counts_as_disconnected() 
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
     let shell = cluster.shell()?;
     shell.run("kraken apply -f - <<<'{kind: node, name: never}'").await?;
+    let file = cluster.data("m1")?.join("dsc/journal");
+    wait_until("m1 has saved where the agents are installed", PATIENCE, async || {
+        let (saved, _) = journal::read(&fs::read(&file)?)?;
+        let paths = saved.values().flatten().filter(|it| it.0.as_str() == INSTALLATION_PATH);
+        ensure!(paths.count() >= 2);
+        Ok(())
+    })
+    .await?;
+    cluster.kill9("m1")?;
     cluster.kill9("n1")?;
-    cluster.terminate("m1", PATIENCE).await?;
     cluster.start_node("m1")?;
-    gauge_is(&shell, "nodes_attached", 2).await?;
+    gauge_is(&shell, "nodes_attached", 1).await?;
     gauge_is(&shell, "nodes_disconnected", 1).await?;
     cluster.start_node("n1")?;
     gauge_is(&shell, "nodes_disconnected", 0).await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crashing_service_and_a_step_that_is_being_retried_are_counted() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    let apply = |cfg| format!("kraken apply -f - <<<\"{{kind: node, name: n1, cfg: {cfg}}}\"");
+    let fails_thrice =
+        |log| format!("'echo >> $PWD/{log}; test \\$(wc -l < $PWD/{log}) -gt 3 && exec sleep 600'");
+    let (runs, tries) = (fails_thrice("runs"), fails_thrice("tries"));
+    let service = format!("{{services: {{a: {{state: RUN, command: sh, args: [-c, {runs}]}}}}}}");
+    let exec = format!("{{state: DONE, apply: [sh, -c, {tries}], timeoutMs: 600000}}");
+    gauge_is(&shell, "services_crashing", 0).await?;
+    shell.run(&apply(service)).await?;
+    gauge_is(&shell, "services_crashing", 1).await?;
+    shell.run("kraken wait n1").await?;
+    gauge_is(&shell, "objects_failing", 0).await?;
+    shell.run(&apply(format!("{{execs: {{a: {exec}}}}}"))).await?;
+    shell.soon("test $(wc -l < tries) = 4 && kraken get nodes n1", "InFlight").await?;
+    gauge_is(&shell, "objects_failing", 1).await?;
     cluster.pass()
 }

@@ -23,6 +23,7 @@ use kraken_engine::{
         program::module_at,
         status::{PhaseName, Status},
         time::Millis,
+        value::Value,
     },
     store::Store,
 };
@@ -46,6 +47,9 @@ const NO_PHASE: &str = "None";
 const PROGRESS: [&str; 5] = ["updated", "inFlight", "waiting", "skipped", "failed"];
 /// A leader counts as one if a majority has followed it within this time.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(5);
+/// A service keeps crashing if it has been restarted so often, last within this time.
+const CRASHES_MIN: i64 = 3;
+const CRASHED_WITHIN_MS: u64 = 300_000;
 /// Objects that are counted at a time.
 const PAGE: usize = 4_096;
 /// The media type of the answer.
@@ -60,7 +64,7 @@ pub(super) fn routes(handlers: &mut Handlers) {
 async fn render(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let api = &call.shared.api;
-    let mut fleet = Counts::all(&api.state).await?;
+    let mut fleet = Counts::all(&api.state, api.clock.wall()).await?;
     let staged = |store: &Store| (!store.governors().is_empty()).then(|| store.clone());
     if let Ok(Some(store)) = call.read(Consistency::Stale, staged).await {
         let (seen, now) = (api.state.read(Fleet::all_dsc).await?, api.clock.wall());
@@ -99,6 +103,8 @@ fn gauges(api: &Api, fleet: &Counts) -> prometheus::Result<Registry> {
         ("kraken_raft_has_leader", "1 if a leader is known", has_leader.into()),
         ("kraken_raft_members", "Members of the quorum", status.members.len() as u64),
         ("kraken_objects", "Objects in Cfg", fleet.objects),
+        ("kraken_objects_failing", "Objects that fail, also during a retry", fleet.failing),
+        ("kraken_services_crashing", "Services that keep crashing", fleet.crashing),
         ("kraken_nodes_attached", "Nodes whose link is up", fleet.attached),
         ("kraken_nodes_disconnected", "Nodes that are disconnected and not off", fleet.lost),
         ("kraken_events_arrived", "Events that have arrived here", *api.state.arrivals().borrow()),
@@ -141,6 +147,8 @@ struct Counts {
     objects: u64,
     attached: u64,
     lost: u64,
+    failing: u64,
+    crashing: u64,
     phases: BTreeMap<&'static str, u64>,
     /// Each policy with the state of its rollout, and its nodes by [`PROGRESS`].
     rollouts: Vec<(Name, RolloutState, [usize; 5])>,
@@ -152,11 +160,11 @@ struct Counts {
 impl Counts {
     /// Counts page by page, where everything stands: what is held apart would be copied by whoever
     /// writes meanwhile.
-    async fn all(state: &StateHandle) -> Result<Self, Stopped> {
+    async fn all(state: &StateHandle, now: Millis) -> Result<Self, Stopped> {
         let mut counts = Self::default();
         loop {
             let before = counts.last;
-            counts = state.read(|fleet| counts.and_page(fleet)).await?;
+            counts = state.read(move |fleet| counts.and_page(fleet, now)).await?;
             if counts.last == before {
                 return Ok(counts);
             }
@@ -181,7 +189,7 @@ impl Counts {
         self
     }
 
-    fn and_page(mut self, fleet: &Fleet) -> Self {
+    fn and_page(mut self, fleet: &Fleet, now: Millis) -> Self {
         for object in fleet.objects_after(self.last).take(PAGE) {
             let dsc = fleet.seen(object.uid);
             let is_node = object.key.kind.as_str() == NODE_KIND;
@@ -190,7 +198,9 @@ impl Counts {
             self.objects += 1;
             if let Some(dsc) = dsc.filter(|_| link != Some(Link::Down.as_str()) && is_node) {
                 self.of_modules.extend(of_modules(&object.key.name, dsc));
+                self.crashing += crashing(dsc, now);
             }
+            self.failing += u64::from(dsc.is_some_and(is_failing));
             self.attached += u64::from(link == Some(Link::Up.as_str()));
             let power = dsc.and_then(|dsc| dsc.value("/physState")?.as_str());
             // A restart of all members forgets links, but not that an agent has been there.
@@ -202,6 +212,30 @@ impl Counts {
         }
         self
     }
+}
+
+/// A step that takes long to fail keeps its object in flight most of the time.
+fn is_failing(dsc: &Dsc) -> bool {
+    match Status::phase_of(dsc) {
+        Some(PhaseName::BackingOff | PhaseName::Stuck | PhaseName::Quarantined) => true,
+        Some(PhaseName::InFlight) => Status::of(dsc).is_some_and(|it| it.attempts > 0),
+        Some(PhaseName::Converged | PhaseName::Waiting | PhaseName::Frozen) | None => false,
+    }
+}
+
+/// The services of a node that keep crashing. One that runs for a while each time is converged.
+fn crashing(dsc: &Dsc, now: Millis) -> u64 {
+    let restarted = dsc.section("/services/").filter(|(_, seen)| {
+        seen.value.as_ref().and_then(Value::as_int) >= Some(CRASHES_MIN) && !seen.is_remembered()
+    });
+    let services = restarted.filter_map(|(path, _)| path.as_str().strip_suffix("/restarts"));
+    let is_crashing = |service: &&str| {
+        let value = |key| dsc.value(&format!("{service}/{key}"));
+        let since = value("sinceMs").and_then(|it| u64::try_from(it.as_int()?).ok());
+        since.is_some_and(|it| now.since_ms(Millis::new(it)) < CRASHED_WITHIN_MS)
+            && value("exit").and_then(Value::as_str) != Some("exited with code 0")
+    };
+    services.filter(is_crashing).count() as u64
 }
 
 /// Names and segments of paths have nothing that a label would have to escape.
