@@ -69,7 +69,9 @@ async fn node_with_300_files_has_a_short_page_with_failures_first() -> Result<()
     page.fill("[aria-label='Search resources']", "conf217 profile/base").await?;
     page.shows("1 of 302 resources").await?;
     page.shows("/files/conf217/content").await?;
-    page.click("[aria-label='Graph of files/conf217']").await?;
+    // Each retry of the failing files resizes the card above, which can move the button.
+    page.eval("document.querySelector(\"[aria-label='Graph of files/conf217']\").focus()").await?;
+    page.press("Enter").await?;
     let frames = "document.querySelectorAll('svg.graph .frame').length === 1";
     page.until("only its own graph is drawn", frames).await?;
     page.reload().await?;
