@@ -49,6 +49,10 @@ fn main() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
+    // `cargo package` shares this script's output with the checkout, which lacks the file.
+    if packaged().is_some() {
+        println!("cargo::rerun-if-changed=.cargo_vcs_info.json");
+    }
     let commit = packaged().or_else(|| git(&["rev-parse", "HEAD"])).unwrap_or_default();
     println!("cargo::rustc-env=KRAKEN_COMMIT={}", commit.get(..SHORT).unwrap_or("unknown"));
 }
