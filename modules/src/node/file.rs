@@ -167,7 +167,7 @@ impl Keeper {
         })
     }
 
-    fn roster(&self, node: &ObjectView) -> Arc<Roster> {
+    fn roster(&self, node: &Arc<ObjectView>) -> Arc<Roster> {
         self.latest.get(node, || self.read_roster(node), |it| self.folder.follow(it))
     }
 }

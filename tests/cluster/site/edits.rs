@@ -31,6 +31,11 @@ async fn a_rollback_returns_lines_that_were_moved_removed_or_taken_over_twice() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_rollback_finds_the_original_while_another_resource_fails() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rolled_back_while_failing").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_resource_is_observed_again_after_its_predecessor_has_changed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rechecked_successors").await
 }

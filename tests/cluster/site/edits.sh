@@ -382,6 +382,28 @@ rolled_back_moves() {
     "files: {f: {$at, mode: '0600', content: a=2}}"
 }
 
+# The marks of a rollback stay in the Cfg of a node as long as any of its resources fails.
+rolled_back_while_failing() {
+  local before match
+  is_at_rest() {
+    curl -fsS "$URL/v1/nodes/n1" |
+      jq -e '.status.revision >= .revision and .status.phase != "InFlight" and (.status.step | test("never"))'
+  }
+  kraken label n1 role=web
+  profile failing role=web "execs: {never: {check: ['false'], apply: ['false']}}"
+  echo a=0 >conf
+  before=$(revision)
+  for _ in 1 2; do
+    for match in ^a ^a=; do
+      declares "lines: {l: {path: $PWD/conf, match: $match, line: a=1}}"
+      soon is_at_rest
+      soon grep a=1 conf
+    done
+    kraken rollback "$before" --all
+    soon grep a=0 conf
+  done
+}
+
 # What a resource's predecessor brings is seen before the later ones go on.
 rechecked_successors() {
   kraken label n1 role=web

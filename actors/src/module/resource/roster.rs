@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     ops::Bound,
     sync::{Arc, Mutex},
 };
@@ -66,7 +67,17 @@ pub type Version = (i64, Option<i64>, bool);
 
 /// Keeps the roster of the latest Cfg. Polls and mutations may arrive with an older one.
 #[derive(Default)]
-pub struct Latest(Mutex<Option<(Basis, Arc<Roster>)>>);
+pub struct Latest {
+    held: Mutex<Option<Held>>,
+    /// The version that the last poll had.
+    polled: Mutex<Option<Version>>,
+}
+
+struct Held {
+    basis: Basis,
+    roster: Arc<Roster>,
+    node: Arc<ObjectView>,
+}
 
 /// The keys of the resources of a type.
 pub fn names<'a>(node: &'a ObjectView, top: &str) -> Vec<&'a str> {
@@ -185,29 +196,52 @@ impl Roster {
 }
 
 impl Latest {
+    /// Begins a poll. Polls come in order, so one with a lower revision than the last has the Cfg
+    /// of a restored backup, which becomes the latest.
+    pub fn begin_poll(&self, node: &ObjectView) {
+        if mem::replace(&mut *lock(&self.polled), version(node)) > version(node) {
+            *lock(&self.held) = None;
+        }
+    }
+
     /// The latest roster. `follow` is called once for each new Cfg that is complete.
     pub fn get(
         &self,
-        node: &ObjectView,
+        node: &Arc<ObjectView>,
         read: impl FnOnce() -> Roster,
         follow: impl FnOnce(&Roster),
     ) -> Arc<Roster> {
-        let Some(new) = basis(node) else { return Arc::new(read()) };
-        let mut held = lock(&self.0);
-        if let Some((_, roster)) =
-            held.as_ref().filter(|(old, _)| *old == new || old.0 == new.0 && old.1 > new.1)
-        {
-            return roster.clone();
+        let Some(basis) = basis(node) else { return Arc::new(read()) };
+        let mut held = lock(&self.held);
+        if let Some(held) = held.as_mut().filter(|it| it.basis == basis || it.is_later(basis)) {
+            if held.basis == basis {
+                // The earlier view would keep its actual state in memory.
+                held.node = node.clone();
+            }
+            return held.roster.clone();
         }
         let roster = Arc::new(read());
-        if !new.2 {
+        if !basis.2 {
             follow(&roster);
         }
-        held.insert((new, roster)).1.clone()
+        held.insert(Held { basis, roster, node: node.clone() }).roster.clone()
     }
 
     /// Whether no later Cfg has arrived.
     pub fn is_current(&self, node: &ObjectView) -> bool {
-        lock(&self.0).as_ref().map(|it| it.0) == basis(node)
+        lock(&self.held).as_ref().map(|it| it.basis) == basis(node)
+    }
+
+    /// Whether a later Cfg than that of `node` has changed or removed a resource.
+    pub fn supersedes(&self, node: &ObjectView, prefix: &str) -> bool {
+        lock(&self.held).as_ref().zip(basis(node)).is_some_and(|(held, basis)| {
+            held.is_later(basis) && !held.node.cfg.below(prefix).eq(node.cfg.below(prefix))
+        })
+    }
+}
+
+impl Held {
+    fn is_later(&self, other: Basis) -> bool {
+        self.basis.0 == other.0 && self.basis.1 > other.1
     }
 }

@@ -38,7 +38,7 @@ use super::{
     ledger::{Ledger, STATE},
     refreshes::Refreshes,
     reserve::Reserve,
-    roster::{Claim, Latest, Roster, is_displaced, names, version, withdrawn},
+    roster::{Claim, Latest, Roster, is_displaced, names, withdrawn},
     templates::Templates,
 };
 use crate::module::{
@@ -73,8 +73,6 @@ struct Core {
     ledger: Ledger,
     refreshes: Refreshes,
     latest: Latest,
-    /// The node with the latest Cfg that a poll has brought.
-    polled: RefCell<Option<Arc<ObjectView>>>,
     templates: Templates,
     /// The instances that are being changed, which polls leave out.
     busy: RefCell<BTreeMap<String, Instance>>,
@@ -103,7 +101,7 @@ impl Runtime {
         let ledger = Ledger::open(&data)
             .map_err(|it| ConfigureError::Start(format!("cannot read its ledger: {it}")))?;
         let paths = manifest.extensions.iter().flat_map(|it| &it.paths);
-        let (latest, templates, busy, polled, altered, reverted, ending) = <_>::default();
+        let (latest, templates, busy, altered, reverted, ending) = <_>::default();
         let unsaved = of.recover.then(|| ledger.reserve());
         let core = Core {
             driver: Box::new(Timed { resource, timeout: Duration::from_millis(of.timeout_ms) }),
@@ -114,7 +112,6 @@ impl Runtime {
             ledger,
             refreshes: Refreshes::beside(&data),
             latest,
-            polled,
             templates,
             busy,
             altered,
@@ -183,8 +180,10 @@ impl Core {
             let (outdated, name) = (instance.outdated.clone(), instance.name.clone());
             is_no_op &= known.is_empty() && !is_recovery;
             let result = batcher.submit((instance, is_recovery)).await;
+            let is_outdated =
+                outdated.is_cancelled() || self.is_superseded(&request.object, &prefix);
             is_no_op &= !self.altered.borrow_mut().remove(&name);
-            if result.is_err() && outdated.is_cancelled() {
+            if result.is_err() && is_outdated {
                 return Err(MutateError::Cancelled);
             }
             let is_current =
@@ -215,7 +214,7 @@ impl Core {
         while self.busy.borrow().values().any(|it| it.name == name || is_replaced(it)) {
             tokio::time::sleep(GATHER).await;
         }
-        if self.of.refresh && self.is_superseded(node, &format!("/{top}/{name}/")) {
+        if self.of.refresh && self.latest.supersedes(node, &format!("/{top}/{name}/")) {
             return Err(MutateError::Cancelled);
         }
         let instance = self.instance(node, name, &self.roster(node)).await?;
@@ -231,11 +230,9 @@ impl Core {
         self.of.refresh && self.of.irreversible
     }
 
-    /// Whether a later Cfg than that of `node` has changed or removed an instance.
+    /// Whether a later Cfg than that of `node` makes the work on an instance useless.
     fn is_superseded(&self, node: &ObjectView, prefix: &str) -> bool {
-        self.polled.borrow().as_ref().is_some_and(|it| {
-            version(it) > version(node) && !it.cfg.below(prefix).eq(node.cfg.below(prefix))
-        })
+        !self.is_hook() && self.latest.supersedes(node, prefix)
     }
 
     fn claim(&self, instance: &Instance) -> Claim {
@@ -327,10 +324,8 @@ impl Core {
     }
 
     async fn poll(&self, node: &Arc<ObjectView>) {
+        self.latest.begin_poll(node);
         let (look, roster) = (self.reporter.look(), self.roster(node));
-        if self.latest.is_current(node) {
-            self.polled.replace(Some(node.clone()));
-        }
         for instance in self.busy.borrow().values().filter(|_| self.latest.is_current(node)) {
             if self.outdates(node, instance) {
                 instance.outdated.cancel();

@@ -133,7 +133,12 @@ impl Keeper {
 
     /// Executes a batch, and reports all of its files at once.
     pub(super) async fn change(self: &Arc<Self>, changes: Vec<Change>) -> Vec<Outcome> {
-        let mut outcomes = vec![Ok(()); changes.len()];
+        // A later Cfg may have withdrawn a write while it waited for its content or its batch.
+        let is_withdrawn = |it: &Change| {
+            it.action == Action::Write && self.latest.supersedes(&it.object, &it.target.prefix())
+        };
+        let admit = |it| if is_withdrawn(it) { Err(MutateError::Cancelled) } else { Ok(()) };
+        let mut outcomes: Vec<Outcome> = changes.iter().map(admit).collect();
         let Some(object) = changes.last().map(|it| &it.object) else { return outcomes };
         let before = self.checksums_of_returns(&changes).await;
         let undone = self.undo(&changes, &mut outcomes).await;
@@ -199,8 +204,8 @@ impl Keeper {
     ) -> Vec<(String, Option<Value>)> {
         let mark = |(index, change): (usize, &Change)| {
             let path = change.target.prefix() + resource::UNDONE;
-            let value =
-                change.target.cfg.get(&path).filter(|_| change.action != Action::Look)?.clone();
+            let is_due = change.action != Action::Look && outcomes[index].is_ok();
+            let value = change.target.cfg.get(&path).filter(|_| is_due)?.clone();
             Some((index, (path, Some(value))))
         };
         let (keeper, marked) =

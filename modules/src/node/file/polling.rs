@@ -105,6 +105,7 @@ pub(super) fn checksum(path: &Path, has_content: bool) -> Option<u64> {
 
 impl Keeper {
     pub(super) async fn poll(self: &Arc<Self>, object: Arc<ObjectView>) {
+        self.latest.begin_poll(&object);
         let (look, roster) = (self.reporter.look(), self.roster(&object));
         self.blobs.collect(&object);
         let last = lock(&self.index).object.take().filter(|last| last.uid == object.uid);

@@ -51,7 +51,7 @@ impl Keeper {
     pub(super) async fn report(
         &self,
         look: Look,
-        object: &ObjectView,
+        object: &Arc<ObjectView>,
         files: Vec<(&str, Observation)>,
     ) {
         let (followers, mut values, mut events) = (followers(object), Values::new(), Vec::new());

@@ -14,6 +14,9 @@ use crate::module::{
     },
 };
 
+/// Why an instance is neither saved nor changed.
+const SUPERSEDED: &str = "its declaration has changed";
+
 /// By key.
 pub(super) type Errors = BTreeMap<String, String>;
 
@@ -165,7 +168,9 @@ impl Core {
         seen: &Observation,
         why: String,
     ) -> String {
-        let result = if self.of.recover && seen.as_ref().is_ok_and(|it| it.is_urgent) {
+        let result = if why == SUPERSEDED {
+            return why;
+        } else if self.of.recover && seen.as_ref().is_ok_and(|it| it.is_urgent) {
             self.driver.act(instance, Action::Recover).await
         } else if self.is_unsaved(instance) {
             Ok(())
@@ -194,13 +199,15 @@ impl Core {
 
     /// Records an instance that is already as declared. Without that, repairing it later would
     /// count as creating it. An absent one is not recorded, as another module may have removed it
-    /// only for a moment.
+    /// only for a moment. Nor is one that awaits a revert, which may change it.
     pub(super) async fn adopt(&self, instance: &Instance, seen: &Observation) {
         if instance.is_enforced
             && (instance.is_present || self.of.process)
             && !self.ledger.covers(&self.claim(instance))
+            && !self.awaits_revert(instance)
             && self.compare(instance, seen).is_equal()
             && let Err(why) = self.save(instance, seen).await
+            && why != SUPERSEDED
         {
             tracing::warn!(resource = instance.prefix, why, "cannot save a resource");
         }
@@ -225,6 +232,10 @@ impl Core {
     pub(super) async fn save(&self, instance: &Instance, seen: &Observation) -> Result<(), String> {
         let actual = seen.as_ref()?;
         let mut snapshot = self.snapshot(instance, actual).await?;
+        // The ledger has followed the later Cfg, and would take this for a new takeover.
+        if self.is_superseded(&instance.node, &instance.prefix) {
+            return Err(SUPERSEDED.to_owned());
+        }
         let is_inferred = actual.was_created && !self.ledger.knows(&instance.identity);
         snapshot.exists &= !is_inferred;
         let (mut claim, is_removal) =
@@ -295,13 +306,13 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::RefCell, collections::BTreeSet};
+    use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
     use kraken_engine::model::{resource::REVISION, value::Value};
 
     use super::{Actual, Instance, Values};
     use crate::module::{
-        Factory, Resource, fake,
+        Factory, ObjectView, Resource, fake,
         harness::{self, Harness, Time},
         resource::{ResourceType, Result},
     };
@@ -323,18 +334,42 @@ mod tests {
         }
     }
 
+    fn node(revision: u64, names: [&str; 2]) -> Arc<ObjectView> {
+        let empty = fake::seen(&fake::node("n1"), REVISION, Value::count(revision));
+        let paths = names.map(|it| format!("/things/{it}/state"));
+        paths.iter().fold(empty, |node, path| fake::asked(&node, path, "PRESENT"))
+    }
+
+    async fn things() -> Harness {
+        let manifest = ResourceType::new("things").batch().manifest();
+        let factory = Factory::resource(manifest, |(): (), _| Things::default());
+        Harness::start(factory, serde_json::Value::Null).await.unwrap()
+    }
+
     #[test]
-    fn a_batch_leaves_out_what_its_newest_cfg_has_withdrawn() {
-        let node = |revision: u64, names: [&str; 2]| {
-            let empty = fake::seen(&fake::node("n1"), REVISION, Value::count(revision));
-            let paths = names.map(|it| format!("/things/{it}/state"));
-            paths.iter().fold(empty, |node, path| fake::asked(&node, path, "PRESENT"))
-        };
+    fn a_step_changes_nothing_once_a_poll_has_brought_its_withdrawal() {
         let (old, new) = (node(1, ["kept", "withdrawn"]), node(2, ["kept", "added"]));
         harness::run(Time::Paused, async {
-            let manifest = ResourceType::new("things").batch().manifest();
-            let factory = Factory::resource(manifest, |(): (), _| Things::default());
-            let mut module = Harness::start(factory, serde_json::Value::Null).await.unwrap();
+            let mut module = things().await;
+            let attempts = ["kept", "withdrawn"].map(|name| module.begin("Apply", &[name], &old));
+            module.poll(std::slice::from_ref(&new)).await;
+            for (attempt, is_done) in attempts.into_iter().zip([true, false]) {
+                assert_eq!(module.end(attempt).await.0.is_ok(), is_done);
+            }
+            module.poll(std::slice::from_ref(&old)).await;
+            assert_eq!(module.seen(&old, "/things/withdrawn/state"), Some(&"ABSENT".into()));
+
+            // Polls are in order, so that one had the Cfg of a restored backup.
+            let attempt = module.begin("Apply", &["withdrawn"], &old);
+            assert!(module.end(attempt).await.0.is_ok());
+        });
+    }
+
+    #[test]
+    fn a_batch_leaves_out_what_its_newest_cfg_has_withdrawn() {
+        let (old, new) = (node(1, ["kept", "withdrawn"]), node(2, ["kept", "added"]));
+        harness::run(Time::Paused, async {
+            let mut module = things().await;
             let attempts = [("kept", &old), ("added", &new), ("withdrawn", &old)]
                 .map(|(name, node)| module.begin("Apply", &[name], node));
             for (attempt, is_done) in attempts.into_iter().zip([true, true, false]) {
