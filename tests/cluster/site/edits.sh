@@ -352,7 +352,7 @@ rolled_back_edits() {
 
 # Each rollback gives the bytes that two files had at its revision.
 rolled_back_moves() {
-  local at="path: $PWD/conf" line="match: ^a, line: a=1" step
+  local at="path: $PWD/conf" line="match: ^a, line: a=1" gone="path: $PWD/conf, match: ^a, state: ABSENT" step
   kraken label n1 role=web
   # returns POINTS STEP..: takes the steps, and rolls back to before each of those with the POINTS.
   returns() {
@@ -373,6 +373,10 @@ rolled_back_moves() {
   returns '2 0' "lines: {l: {$at, $line}}" '' "lines: {l: {$at, ${line/1/2}}}"
   returns '2 0' "lines: {l: {$at, $line}}" "lines: {l: {$at, match: ^a=, line: a=1}}" "lines: {l: {$at, $line}}"
   returns '1 0' "blocks: {b: {$at, block: b}}" ''
+  returns 0 "lines: {l: {$at, match: ^a=, line: a=3}}" "files: {f: {$at, content: a=4}}" "lines: {l: {$at, $line}}"
+  returns '2 0' "lines: {l: {$gone}}" "lines: {l: {$at, match: ^a=, line: a=3}}" "lines: {l: {$gone}}"
+  returns 0 "lines: {l: {$at, $line}}" "files: {f: {$at, content: a=2}}" "lines: {l: {$gone}}" "files: {f: {$at, content: a=2}}"
+  returns '1 0' "blocks: {b: {$at, block: b}}" '' "files: {f: {$at, content: a=2}}" "blocks: {b: {$at, block: c}}"
   returns '2 1 0' "blocks: {b: {$at, block: b}}" "files: {f: {$at, content: a=2}}" \
     "blocks: {b: {$at, block: c}}, lines: {l: {$at, $line}}"
   returns '1 0' "lines: {l: {$at, match: ^a=1, state: ABSENT}}" "lines: {l: {$at, $line}}"

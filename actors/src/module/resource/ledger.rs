@@ -4,6 +4,7 @@
 //! file `HASH.NUMBER` for the data of each version. Only the agent's user can read them.
 
 mod entry;
+mod rewinds;
 mod start;
 
 use std::{

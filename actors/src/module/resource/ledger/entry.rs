@@ -192,6 +192,21 @@ impl Entry {
         all.flat_map(|it| it.ended.iter().map(|ended| ended.0).chain([it.began])).max()
     }
 
+    /// The revision at which a key was added, if a rollback restores it from before that.
+    pub(super) fn added_at(&self, revert: &Revert, key: &str) -> Option<i64> {
+        let to = revert.back_to.filter(|_| revert.versions.contains_key(key))?;
+        let added = self.originals.get(&revert.location)?.added.get(key)?;
+        added.iter().map(|it| it.0).find(|it| to < *it)
+    }
+
+    /// The revision of the earliest takeover or change that a rollback takes back.
+    pub(super) fn first_undone(&self, revert: &Revert) -> Option<i64> {
+        let (it, to) = (self.originals.get(&revert.location)?, revert.back_to?);
+        let added = it.added.values().flatten().map(|it| it.0);
+        let passed = it.ended.iter().map(|it| it.0).chain(added).filter(|it| to < *it);
+        passed.chain((!it.since(Since::Declared).is_empty()).then_some(it.began)).min()
+    }
+
     pub(super) fn keys(&self) -> Vec<String> {
         self.originals.values().flat_map(|it| it.since(Since::Declared).into_keys()).collect()
     }
@@ -309,9 +324,9 @@ impl Entry {
             let mut versions = it.since(since);
             let passed = it.ended.iter().filter(|ended| back_to.is_some_and(|to| to < ended.0));
             versions.extend(passed.rev().flat_map(|ended| ended.1.clone()));
-            // A removal from before observe mode stays if the revert goes back only to that.
+            // A removal stays if it came before the point to which the revert goes back.
             let is_passed = |number: &u32| {
-                since != Since::Enforced || versions.values().min().is_some_and(|it| it <= number)
+                since == Since::Declared || versions.values().min().is_some_and(|it| it <= number)
             };
             let replaced = it.added_after(REMOVED, back_to).or(it.replaced.filter(is_passed));
             let removed =
@@ -401,84 +416,4 @@ impl Revert {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn claim(keys: &[&str]) -> Claim {
-        let keys = keys.iter().chain(&[STATE]).map(|it| (*it).to_owned()).collect();
-        Claim { name: "a".to_owned(), identity: "/a".to_owned(), keys, ..Claim::default() }
-    }
-
-    fn change(entry: &mut Entry, keys: &[&str], before: u8) {
-        let mut roster = Roster::default();
-        roster.claims.insert("/a".to_owned(), claim(keys));
-        *entry = entry.following(&roster).unwrap_or(entry.clone());
-        let snapshot = Snapshot { exists: true, data: vec![before], ..Snapshot::default() };
-        entry.save(&claim(keys), Version::of(&snapshot, Millis::ZERO), false, before.into());
-        entry.trim();
-    }
-
-    fn originals(entry: &Entry, since: Since) -> Vec<u32> {
-        entry.whole_reverts(since, None).map(|it| it.versions["x"]).collect()
-    }
-
-    #[test]
-    fn originals_outlast_any_number_of_changes() {
-        let mut entry = Entry::new("/a");
-        for (keys, before) in [(&["x"][..], 1), (&[], 2), (&["x"], 3), (&["x"], 3)] {
-            change(&mut entry, keys, before);
-        }
-        (4..=20).for_each(|before| change(&mut entry, &["x"], before));
-        assert_eq!(entry.versions.keys().copied().collect::<Vec<_>>(), [1, 3, 17, 18, 19, 20]);
-        assert_eq!(originals(&entry, Since::Declared), [1]);
-        assert_eq!(entry.reverts_of(&["x"], None).next().unwrap().versions["x"], 3);
-    }
-
-    #[test]
-    fn a_second_takeover_has_its_own_original() {
-        let mut entry = Entry::new("/a");
-        change(&mut entry, &["x"], 1);
-        entry = entry.following(&Roster::default()).unwrap();
-        assert_eq!(entry.existed(), None);
-        change(&mut entry, &["x"], 2);
-        assert_eq!(originals(&entry, Since::Declared), [2]);
-        let back_to = |to| entry.whole_reverts(Since::Declared, Some(to)).next().unwrap();
-        assert_eq!([0, 1].map(|to| back_to(to).versions["x"]), [1, 2]);
-    }
-
-    #[test]
-    fn observe_mode_keeps_the_original() {
-        let (mut entry, mut roster) = (Entry::new("/a"), Roster::default());
-        change(&mut entry, &["x"], 1);
-        roster.observed.insert("/a".to_owned(), "a".to_owned());
-        entry = entry.following(&roster).unwrap();
-        change(&mut entry, &["x"], 2);
-        assert_eq!([Since::Declared, Since::Enforced].map(|it| originals(&entry, it)), [[1], [2]]);
-    }
-
-    #[test]
-    fn a_finished_rollback_leaves_nothing_to_repeat() {
-        let (mut entry, mut roster) = (Entry::new("/a"), Roster::default());
-        let present = Snapshot { exists: true, ..Snapshot::default() };
-        entry.save(&claim(&[]), Version::of(&present, Millis::ZERO), true, 1);
-        change(&mut entry, &["x"], 2);
-        roster.observed.insert("/a".to_owned(), "a".to_owned());
-        entry = entry.following(&roster).unwrap();
-        let revert = |entry: &Entry| entry.whole_reverts(Since::Declared, Some(0)).next().unwrap();
-        assert_eq!((revert(&entry).base(), revert(&entry).versions["x"]), (Some(1), 1));
-        entry.finish(&revert(&entry));
-        assert_eq!(revert(&entry).versions, BTreeMap::new());
-    }
-
-    #[test]
-    fn the_first_and_the_latest_locations_keep_their_originals() {
-        let mut entry = Entry::new("/a");
-        for number in 1..=9 {
-            let claim = Claim { location: number.to_string(), ..claim(&["x"]) };
-            let snapshot = Snapshot { data: vec![number], ..Snapshot::default() };
-            entry.save(&claim, Version::of(&snapshot, Millis::ZERO), false, 1);
-            entry.trim();
-        }
-        assert_eq!(originals(&entry, Since::Declared), [1, 3, 4, 5, 6, 7, 8, 9]);
-    }
-}
+mod tests;

@@ -22,6 +22,13 @@ fn without_own_changes(original: &Value, left: &Value, now: &Value) -> Value {
     all.into_iter().map(Value::from).collect()
 }
 
+/// Whether the whole file of an edit is restored first, to what it was between two of Kraken's
+/// changes. Then nobody else has changed it.
+fn precedes_file(edit: &Instance) -> bool {
+    let mark = resource::undo_mark(&edit.node.cfg, &edit.prefix);
+    mark.is_some_and(|it| it.texts().any(|it| it == resource::PRECEDES_FILE))
+}
+
 impl Core {
     /// Takes from `foreign` the lists of references, such as a user's groups, and returns them with
     /// only the changes of others.
@@ -149,11 +156,8 @@ impl Core {
         target: &Instance,
         revert: &Revert,
     ) -> Result<Foreign, String> {
-        // The whole file is restored first, to what it was between two of Kraken's changes.
-        let mark = resource::undo_mark(&target.node.cfg, &target.prefix);
-        let is_own = mark.is_some_and(|it| it.texts().any(|it| it == resource::PRECEDES_FILE));
-        let left =
-            self.ledger.left(&revert.identity).filter(|_| !is_own && self.has_left_earlier(target));
+        let left = self.ledger.left(&revert.identity);
+        let left = left.filter(|_| !precedes_file(target) && self.has_left_earlier(target));
         let Some(mut left) = left.filter(|_| !self.ledger.is_removed(&revert.identity)) else {
             return Ok(Foreign::new());
         };
@@ -232,7 +236,7 @@ impl Core {
             {
                 why
             }
-            _ if !self.has_left_earlier(target) => return None,
+            _ if precedes_file(target) || !self.has_left_earlier(target) => return None,
             _ if actual.exists && self.ledger.is_removed(identity) => {
                 return Some(format!(
                     "{identity} is not restored, because it has been made anew since Kraken \

@@ -1,5 +1,7 @@
 //! Cleans up after instances that leave, and restores those that an undo takes back.
 
+use kraken_engine::model::resource::{EDIT_TYPES, undo_mark};
+
 use super::{Core, changes::Errors, driver::Action, is_leaving, is_undone};
 use crate::module::resource::{
     Actual, Instance, Saved, Values,
@@ -79,7 +81,7 @@ impl Core {
                 self.save(instance, &seen).await?;
             }
         }
-        for revert in &reverts {
+        for revert in reverts.iter().filter(|it| !self.is_rewound(instance, it)) {
             self.restore(instance, revert, roster).await?;
         }
         if is_leaving(instance) && !is_undone(instance) {
@@ -93,6 +95,12 @@ impl Core {
             self.reporter.event(instance.node.uid, warning).await;
         }
         reverts.iter().try_for_each(|it| self.ledger.finish(it))
+    }
+
+    fn is_rewound(&self, instance: &Instance, revert: &Revert) -> bool {
+        let mark = undo_mark(&instance.node.cfg, &instance.prefix);
+        EDIT_TYPES.contains(&self.of.name.as_str())
+            && mark.is_some_and(|it| self.ledger.is_rewound(revert, it))
     }
 
     async fn leave(&self, instance: &Instance, roster: &Roster) -> Result<(), String> {

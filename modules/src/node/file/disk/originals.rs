@@ -239,6 +239,7 @@ impl Folder {
                 // A file that was created is removed by the next step.
                 if !(revert.ends && was_created && revert.base().is_none()) {
                     self.announced(target, &route.path, || self.restore(&target.name, &revert))?;
+                    self.ledger.note_rewind(&revert, CONTENT).map_err(Error::Ledger)?;
                 }
                 if was_created && revert.base().is_some() {
                     self.remove_record(&target.name)?;
