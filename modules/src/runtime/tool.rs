@@ -53,9 +53,18 @@ pub(crate) async fn run_within(words: &[impl AsRef<str>], limit: Duration) -> Re
 
 /// The same for a command with its own environment or directory.
 pub(crate) async fn run_call(call: &Call, limit: Duration) -> Result<(), String> {
+    succeed(call, limit).await.map(drop)
+}
+
+/// The end of all that a command prints, warnings too. It must succeed.
+pub(crate) async fn messages(words: &[impl AsRef<str>], limit: Duration) -> Result<String, String> {
+    succeed(&call(words), limit).await
+}
+
+async fn succeed(call: &Call, limit: Duration) -> Result<String, String> {
     let finished =
         Box::pin(command::run(call, None, limit)).await.map_err(|error| error.to_string())?;
-    if finished.status.success() { Ok(()) } else { Err(failure(call, &finished)) }
+    if finished.status.success() { Ok(finished.output) } else { Err(failure(call, &finished)) }
 }
 
 /// The standard output of a command that must succeed.

@@ -122,7 +122,11 @@ impl Source {
         let list = format!("-oDir::Etc::SourceList={}", self.paths[0]);
         let options = ["-oDir::Etc::SourceParts=-", "-oAPT::Update::Error-Mode=any"];
         let command = ["apt-get", "update", "--quiet=2", "--no-list-cleanup", &list];
-        tool::run_within(&[&command[..], &options].concat(), FETCH_TIMEOUT).await?;
+        let output = tool::messages(&[&command[..], &options].concat(), FETCH_TIMEOUT).await?;
+        // apt only warns of it.
+        if let Some(line) = output.lines().find(|it| it.contains("component misspelt")) {
+            return Err(line.trim_start_matches("W: ").to_owned().into());
+        }
         Ok(tool::run(&["apt-get", "indextargets", "--format", ""]).await?)
     }
 }

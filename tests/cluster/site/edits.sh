@@ -670,6 +670,9 @@ logins_and_sources() {
   sign --passphrase '' --quick-generate-key lab ed25519
   printf 'Date: %s\nSHA256:\n %s %s Packages\n' "$(date -Ru)" "$(checksum signed/Packages)" "$(stat -c %s signed/Packages)" |
     sign --clearsign >signed/InRelease
+  mkdir -p signed/dists/lab
+  printf 'Date: %s\nComponents: main\nSHA256:\n %s 0 main/Contents\n' "$(date -Ru)" "$(checksum /dev/null)" |
+    sign --clearsign >signed/dists/lab/InRelease
   key=$(sign --export --armor | jq -Rs .)
   gpgconf --homedir gnupg --kill gpg-agent
   serve 10.77.0.100 signed
@@ -678,6 +681,8 @@ logins_and_sources() {
   declares "repositories: {lab: {url: '$SERVED/typo', suites: [./], key: $key}}"
   soon says 'taken back' kraken why n1
   soon not grep typo n1/etc/apt/sources.list.d/lab.sources
+  declares "repositories: {lab: {url: '$SERVED', suites: [lab], components: [mian], key: $key}}"
+  soon says "taken back*doesn't have the component 'mian'" kraken why n1
   undo_to "$before"
   [[ ! -e n1/etc/apt/sources.list.d/lab.sources && ! -e n1/etc/apt/keyrings/lab.asc ]]
 
