@@ -33,9 +33,15 @@ fn read(path: &Path, home: impl Fn() -> Option<PathBuf>) -> Result<PathBuf, Stri
     if path.as_os_str().is_empty() {
         return Err("it is empty; write a path".to_owned());
     }
-    if path.exists() {
-        return Ok(path.to_owned());
+    // Only an unusual path is looked up, as a network file system may not answer.
+    match expand(path, home) {
+        Ok(meant) if meant == path => Ok(meant),
+        _ if path.exists() => Ok(path.to_owned()),
+        meant => meant,
     }
+}
+
+fn expand(path: &Path, home: impl Fn() -> Option<PathBuf>) -> Result<PathBuf, String> {
     let text = path.to_string_lossy();
     if text.contains(char::is_control) || text.trim() != text {
         let why = "starts or ends with a space, or has a control character";
