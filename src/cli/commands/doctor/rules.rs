@@ -288,8 +288,9 @@ pub(super) fn quorum(cluster: &ClusterView, is_ready: bool) -> Vec<Finding> {
     let (node, is_listed) =
         (&cluster.node, cluster.members.iter().any(|it| it.name == cluster.node));
     if !is_listed && !cluster.members.is_empty() {
-        let fix = format!("stop {node}, and destroy its data folder");
-        return vec![Failed.of("cluster", format!("{node} was removed from its cluster"), fix)];
+        // One that joins replays earlier lists of members.
+        let fix = format!("if {node} is joining, try again later; if it was removed, stop it");
+        return vec![Failed.of("cluster", format!("{node} is not a member of its cluster"), fix)];
     }
     // Another member has answered that it is ready.
     if is_ready && cluster.leader.is_none() {
