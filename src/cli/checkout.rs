@@ -9,6 +9,7 @@ use std::{
 };
 
 use kraken_client::Client;
+use kraken_manifest::folder::Bundle;
 
 use crate::{exit::Failure, terminal::console::Console};
 
@@ -93,8 +94,10 @@ fn first_missing(folder: &Path) -> Option<PathBuf> {
     let (ignored, all): (BTreeSet<&str>, _) =
         (ignored.split('\0').collect(), list(&["--recurse-submodules"])?);
     all.split('\0').filter(|it| !ignored.contains(it)).find_map(|entry| {
-        let (tag, name) = entry.split_once(' ').filter(|it| !it.1.starts_with('.'))?;
-        let path = folder.join(name);
+        // The folder itself is listed if it is a submodule that is not checked out.
+        let (tag, name) =
+            entry.split_once(' ').filter(|it| it.1 == "./" || !it.1.starts_with('.'))?;
+        let path: PathBuf = folder.join(name).components().collect();
         // Git tracks no folders but submodules.
         let is_missing = match path.symlink_metadata() {
             Ok(found) => found.is_dir() && path.read_dir().ok()?.next().is_none(),
@@ -104,16 +107,16 @@ fn first_missing(folder: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Refuses a folder that is only partly checked out: what is missing would count as deleted.
-pub(super) fn require_complete(named: &[PathBuf]) -> Result<(), Failure> {
-    let Some(path) = named.iter().filter(|it| it.is_dir()).find_map(|it| first_missing(it)) else {
-        return Ok(());
-    };
+/// Refuses a named folder, or a directory that is a source, if it is only partly checked out: what
+/// is missing would count as deleted.
+pub(super) fn require_complete(named: &[PathBuf], bundle: &Bundle) -> Result<(), Failure> {
+    let mut folders = named.iter().filter(|it| it.is_dir()).chain(bundle.trees());
+    let Some(path) = folders.find_map(|it| first_missing(it)) else { return Ok(()) };
     let words =
         format!("{} is in git but not checked out, and would count as deleted", path.display());
     Err(Failure::failed(words).hint(
-        "run `git submodule update --init --recursive` or `git sparse-checkout disable`, or list it \
-         in .krakenignore",
+        "run `git submodule update --init --recursive` or `git sparse-checkout disable`; list it \
+         in .krakenignore only if nothing of it is applied, or all of that is to be deleted",
     ))
 }
 

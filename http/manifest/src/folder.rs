@@ -128,6 +128,7 @@ pub struct Bundle {
     files: Vec<(u64, u64, PathBuf)>,
     lines: u64,
     contents: Contents,
+    trees: BTreeSet<PathBuf>,
     /// The size of the largest document that was made for a source.
     largest: usize,
 }
@@ -163,6 +164,11 @@ impl Bundle {
         self.contents.blobs.iter()
     }
 
+    /// The local directories that are sources.
+    pub fn trees(&self) -> impl Iterator<Item = &PathBuf> {
+        self.trees.iter()
+    }
+
     /// Whether sources were left out, to bound the memory.
     fn is_cut(&self) -> bool {
         self.largest > 0 && self.text.len() > BUNDLE_BYTES_MAX
@@ -179,6 +185,7 @@ impl Bundle {
                     format!("{}, line {}: {why}", file.path.display(), reference.line)
                 })?;
             self.append(&document);
+            self.trees.extend(Some(reference.local).filter(|it| it.is_dir()));
             self.largest = self.largest.max(document.len());
             if self.is_cut() {
                 break;

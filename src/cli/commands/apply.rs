@@ -76,7 +76,7 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let client = &client.urgent(self.now);
         let (manifests, mut how) = (Manifests::read_for(&self.file, self.parts)?, self.set.query());
-        checkout::require_complete(&self.file)?;
+        checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;

@@ -72,7 +72,7 @@ impl Args {
             return self.exit(!steps(&plan.plan).is_empty());
         }
         let manifests = Manifests::read(&self.file)?;
-        checkout::require_complete(&self.file)?;
+        checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);
         if let Some(checkout) = Checkout::of(&self.file, console) {
             checkout.warn_if_behind(client, console).await;

@@ -70,6 +70,9 @@ async fn a_folder_that_is_only_partly_checked_out_prunes_nothing() -> Result<()>
     shell.says(&apply("site"), "objects changed").await?;
     shell.fails(&apply("plain"), "plain/db is in git but not checked out").await?;
     shell.fails(&apply("sparse"), "sparse/web/web.yaml is in git but not").await?;
+    let tree = "{kind: profile, name: t, cfg: {node: {files: {t: {source: plain/db}}}}}";
+    shell.run(&format!("echo '{tree}' > tree.yaml")).await?;
+    shell.fails("kraken apply -f tree.yaml", "plain/db is in git but not checked out").await?;
     shell.says(&apply("site"), "nothing to change").await?;
     shell.run("echo db > plain/.krakenignore; rm plain/web/web.yaml").await?;
     shell.says(&apply("plain"), "prune profile/db prune profile/web").await?;
