@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::Subcommand;
 use kraken_actors::task;
 use kraken_client::Client;
-use kraken_os::atomic_file::{Fresh, Temporary};
+use kraken_os::atomic_file::Fresh;
 use kraken_raft::{BackupError, Verified, verify};
 use tokio::sync::mpsc::{self, Receiver};
 
@@ -66,7 +66,13 @@ async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> R
         let words = format!("{} already exists", file.display());
         return Err(Failure::failed(words).hint("give the name of a new file"));
     }
-    let fetched = fetch(client, file, stale).await?;
+    let write = |bytes: &[u8]| {
+        let written = Fresh::beside(file, bytes).and_then(|it| it.close(true));
+        written.with_context(|| format!("cannot write {}", file.display()))
+    };
+    // A mistyped folder shows before the download.
+    drop(write(&[])?);
+    let fetched = write(&fetch(client, stale).await?.0)?;
     let verified = check(fetched.path())?;
     fetched
         .rename_new(file)
@@ -81,12 +87,7 @@ async fn save_to_output(client: &Client, console: &Console, stale: bool) -> Resu
             Failure::usage("a backup is not text").hint("pipe it into a program, or name a file")
         );
     }
-    let mut whole = Vec::new();
-    let mut backup = client.cluster_save(stale).await?;
-    while let Some(piece) = backup.next().await? {
-        whole.extend_from_slice(&piece);
-    }
-    let verified = verify(whole.as_slice()).context("the received backup")?;
+    let (whole, verified) = fetch(client, stale).await?;
     // Unlike text, a backup that its reader has not taken whole is a failure.
     let mut output = std::io::stdout().lock();
     output.write_all(&whole).and_then(|()| output.flush()).context("cannot write the backup")?;
@@ -94,15 +95,15 @@ async fn save_to_output(client: &Client, console: &Console, stale: bool) -> Resu
     Ok(())
 }
 
-/// Downloads a backup beside `file`, under a name that no other command uses.
-async fn fetch(client: &Client, file: &Path, stale: bool) -> Result<Temporary, Failure> {
-    let named = || format!("cannot write {}", file.display());
-    let out = Fresh::beside(file, &[]).with_context(named)?;
-    let mut backup = client.cluster_save(stale).await?;
+/// Downloads and verifies a backup. It stays in memory until then, so that an interrupted command
+/// leaves nothing behind.
+async fn fetch(client: &Client, stale: bool) -> Result<(Vec<u8>, Verified), Failure> {
+    let (mut whole, mut backup) = (Vec::new(), client.cluster_save(stale).await?);
     while let Some(piece) = backup.next().await? {
-        out.file().write_all(&piece).with_context(named)?;
+        whole.extend_from_slice(&piece);
     }
-    Ok(out.close(true).with_context(named)?)
+    let verified = verify(whole.as_slice()).context("the received backup")?;
+    Ok((whole, verified))
 }
 
 /// Reads a backup to its end.
