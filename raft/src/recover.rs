@@ -65,11 +65,11 @@ pub async fn recover(data: &Path) -> Result<Recovered, StartError> {
     Ok(Recovered { cluster, epoch, held: Revision::new(index), revision, objects, kept })
 }
 
-/// The names and HTTP URLs of the other members that the one in a data folder knows.
-pub async fn other_members(data: &Path) -> Result<Vec<(String, String)>, StartError> {
-    let (member, (_, _, membership)) = replay(data).await?;
+/// The cluster of the member in a data folder, and the names and HTTP URLs of its other members.
+pub async fn other_members(data: &Path) -> Result<(ClusterId, Vec<(String, String)>), StartError> {
+    let (member, (store, _, membership)) = replay(data).await?;
     let others = membership.nodes().filter(|(id, _)| **id != member);
-    Ok(others.map(|(_, peer)| (peer.name.clone(), peer.http.clone())).collect())
+    Ok((store.cluster(), others.map(|(_, peer)| (peer.name.clone(), peer.http.clone())).collect()))
 }
 
 /// The member in a data folder, and its state after its whole log.

@@ -8,7 +8,8 @@ use std::{
 use anyhow::Context as _;
 use futures_util::{FutureExt as _, future::join_all};
 use kraken_actors::registrar::IDENTITY_FOLDER;
-use kraken_client::{Client, Credentials, Settings};
+use kraken_client::{Client, ClusterView, Credentials, Settings};
+use kraken_engine::model::id::ClusterId;
 use kraken_raft::{other_members, recover};
 use kraken_tls::web::Roots;
 
@@ -51,10 +52,10 @@ impl Args {
             return Err(Failure::failed(words).hint("give its node.data"));
         }
         let _lock = daemon::lock(&self.data)?;
-        let others = other_members(&data).await.context("nothing was changed")?;
-        let asked = others
-            .iter()
-            .map(|(name, url)| has_leader(&self.data, url).map(move |it| it.then_some(name)));
+        let (cluster, others) = other_members(&data).await.context("nothing was changed")?;
+        let asked = others.iter().map(|(name, url)| {
+            has_leader(&self.data, cluster, url).map(move |it| it.then_some(name))
+        });
         if let Some(name) = join_all(asked).await.into_iter().flatten().next() {
             let words = format!("nothing was changed, because {name} has a working quorum");
             let hint =
@@ -76,17 +77,16 @@ impl Args {
     }
 }
 
-/// Whether a member says that it is ready, which needs no login. With a CA in the data folder, only
-/// a member of the same cluster is believed.
-async fn has_leader(data: &Path, url: &str) -> bool {
+/// Whether a member says that it is ready, which needs no login. Its address may now be that of
+/// another cluster, which shows by its CA, or by its id if it is open.
+async fn has_leader(data: &Path, cluster: ClusterId, url: &str) -> bool {
     let mut credentials = Credentials::default();
     credentials.roots = Roots::read(&data.join(IDENTITY_FOLDER).join("ca.pem")).ok();
     let urls =
         if credentials.roots.is_some() { logins::with_tls(&[url]) } else { vec![url.to_owned()] };
     let (timeout, patience) = (ANSWER_WITHIN, Duration::ZERO);
     let settings = Settings { connect_timeout: timeout, timeout, patience, ..Settings::default() };
-    match Client::with_credentials(&urls, settings, credentials) {
-        Ok(client) => client.ready().await.is_ok(),
-        Err(_) => false,
-    }
+    let Ok(client) = Client::with_credentials(&urls, settings, credentials) else { return false };
+    let is_other = |it: ClusterView| it.cluster != Some(cluster.get());
+    client.ready().await.is_ok() && !client.cluster().await.is_ok_and(is_other)
 }
