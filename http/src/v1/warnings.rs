@@ -215,6 +215,7 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
     let standing = [
         removals::unsupervised(object, dsc),
         policies::unprotected(store, object),
+        rollouts::failed(store, object),
         rollouts::waiting(store, object),
         side_effects::leaving_scheduler(object),
     ];

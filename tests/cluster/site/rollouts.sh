@@ -213,6 +213,7 @@ checks() {
   soon says Baking kraken rollout status
   rm mended
   soon says Stopped kraken rollout status
+  soon says "failed in the rollout of policy app: the policy's check" kraken why n1
   kraken rollout undo
   converged 'n[1-3]'
   says 'Undone*Done' kraken rollout history

@@ -44,6 +44,12 @@ impl StagedChange {
 }
 
 impl Store {
+    /// Why a change that a policy still rolls out has failed on a node.
+    pub fn rollout_failure(&self, policy: Uid, node: Uid) -> Option<&str> {
+        let mut changes = self.staging.rollouts.get(&policy)?.changes.iter();
+        changes.find_map(|it| it.trials.get(&node)?.verdict.failure.as_deref())
+    }
+
     /// Why the nodes of a policy wait for an operator, if they do. `is_meant` chooses among them.
     pub fn rollout_obstacle(&self, policy: Uid, is_meant: impl Fn(Uid) -> bool) -> Option<String> {
         let rollout = self.staging.rollouts.get(&policy)?;

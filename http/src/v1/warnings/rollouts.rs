@@ -106,6 +106,14 @@ pub(super) fn released(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+/// For `why`: that a node has failed in a rollout. It may be converged, as after a failed check.
+pub(super) fn failed(store: &Store, node: &Object) -> Option<String> {
+    store.governors().iter().find_map(|policy| {
+        let why = store.rollout_failure(policy.uid, node.uid)?;
+        Some(format!("it has failed in the rollout of policy {}: {why}", policy.name))
+    })
+}
+
 /// For `why`: what a held node waits for.
 pub(super) fn waiting(store: &Store, node: &Object) -> Option<String> {
     let governors = is_held(node).then(|| store.governors())?;
