@@ -169,6 +169,8 @@ async fn every_view_is_shown_read_and_linked() -> Result<()> {
 
     page.fill("#search", "rack=r2").await?;
     page.shows("4 of 16 nodes").await?;
+    page.fill("#search", "rack in (r1, r2)").await?;
+    page.shows("8 of 16 nodes").await?;
     page.fill("#search", "c[01-03]").await?;
     page.shows("3 of 16 nodes").await?;
     page.fill("#search", "nobody").await?;

@@ -1,13 +1,17 @@
 // What the search field says: words that must all hold. A word is a part of a name, a node set, a
-// label (`rack=r1`, `role!=gw`) or a phase.
+// label (`rack=r1`, `role!=gw`, `rack in (r1,r2)`) or a phase.
 
 import { expand, split } from './nodeset.js';
 import { PHASES, standing } from './words.js';
 
+/** A label, `in` or `notin`, and values. */
+const ONE_OF = /,?@?([^\s,]+)\s+(in|notin)\s*\(([^)]*)\),?/g;
+
 /** Whether a node is meant by a text. */
 export function filter(text) {
-  const words = text.trim().split(/\s+/).filter((word) => word !== '');
+  const words = text.replace(ONE_OF, ' ').trim().split(/\s+/).filter((word) => word !== '');
   const tests = words.flatMap((word) => (/[=[]/.test(word) ? listed(word) : [plain(word)]));
+  tests.push(...[...text.matchAll(ONE_OF)].map(oneOf));
   return (node) => tests.every((test) => test(node));
 }
 
@@ -27,6 +31,11 @@ function listed(word) {
 function selector(text) {
   const [, label, not, value] = /^([^!=]*)(!?)=+(.*)$/.exec(text) ?? [null, text, '', ''];
   return (node) => ((node.labels[label] ?? '') === value) !== (not === '!');
+}
+
+function oneOf([, label, operator, list]) {
+  const values = list.split(',').map((value) => value.trim());
+  return (node) => values.includes(node.labels[label]) === (operator === 'in');
 }
 
 function plain(word) {
