@@ -35,7 +35,7 @@ pub(crate) struct AgentStatus {
     pub(crate) version: String,
     /// The parent to which it is attached.
     pub(crate) parent: Option<String>,
-    /// Whether that parent reaches no quorum.
+    /// Whether that parent has no quorum.
     #[serde(default)]
     pub(crate) leaderless: bool,
     /// Why each parent that it has tried since has not taken it.
@@ -78,8 +78,7 @@ impl AgentStatus {
     /// Why it is not attached to a working cluster, and what to do about that.
     pub(crate) fn detachment(&self) -> Option<(String, String)> {
         if let Some(parent) = &self.parent {
-            let cause =
-                format!("{} gets no changes: its parent {parent} reaches no quorum", self.node);
+            let cause = format!("{} gets no changes: its parent {parent} has no quorum", self.node);
             let remedy = "the agent is looking for another parent; run `kraken cluster \
                           status`, start members that are down, and stop any that were removed";
             return self.leaderless.then(|| (cause, remedy.to_owned()));

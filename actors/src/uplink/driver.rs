@@ -172,9 +172,7 @@ impl Owner for Driver {
         self.own.uplink().is_leaderless = is_leaderless;
         self.options.above.as_ref().inspect(|above| above.set_leaderless(is_leaderless));
         if is_leaderless {
-            tracing::warn!(
-                "the parent reaches no quorum, so no changes arrive; looking for another"
-            );
+            tracing::warn!("the parent has no quorum, so no changes arrive; looking for another");
         }
     }
 

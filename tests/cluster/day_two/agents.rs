@@ -59,10 +59,10 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
 
     cluster.kill9("m2")?;
     cluster.kill9("m3")?;
-    let cause = format!("its parent {m1} reaches no quorum");
+    let cause = format!("its parent {m1} has no quorum");
     shell.soon(&format!("! {status}"), &cause).await?;
     shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
-    assert!(!cluster.job("n1")?.errors().contains("it reaches no quorum, but"));
+    assert!(!cluster.job("n1")?.errors().contains("it has no quorum, but"));
     cluster.start_node("m2")?;
     cluster.start_node("m3")?;
     shell.soon(status, "parent: ").await?;
@@ -75,10 +75,10 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     shell.fails(recover, "has a working quorum").await?;
     cluster.start_node("m1")?;
     shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
-    shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, reaches no quorum").await?;
+    shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, has no quorum").await?;
     cluster.start_node("n1")?;
     arrives(&shell, "moved").await?;
-    assert!(cluster.job("n1")?.errors().contains("it reaches no quorum, but"));
+    assert!(cluster.job("n1")?.errors().contains("it has no quorum, but"));
     cluster.pass()
 }
 
@@ -112,7 +112,7 @@ async fn an_agent_leaves_a_relay_that_is_cut_off() -> Result<()> {
     arrives(&shell, "first").await?;
 
     cluster.kill9("r3")?;
-    shell.soon(&format!("! {status}"), &format!("its parent {r1} reaches no quorum")).await?;
+    shell.soon(&format!("! {status}"), &format!("its parent {r1} has no quorum")).await?;
     cluster.start_node("r2")?;
     arrives(&shell, "second").await?;
     shell.says(status, &format!("parent: {r2}")).await?;

@@ -43,7 +43,7 @@ pub(super) async fn check(client: &Client, local: Option<&Installation>) -> Vec<
 /// The member on this machine may be in another cluster than the one that a login names.
 pub(super) async fn check_local_quorum(socket: &Client) -> Option<Finding> {
     let cluster = socket.cluster().await.ok()?;
-    let message = format!("{}, the member on this machine, reaches no quorum", cluster.node);
+    let message = format!("{}, the member on this machine, has no quorum", cluster.node);
     let fix = "start the members of its cluster that are down, and check the network to them";
     cluster.leader.is_none().then(|| Level::Failed.of("cluster", message, fix))
 }
