@@ -93,6 +93,11 @@ impl AgentStatus {
                 "port {port} is not for agents; name the parent with its sync port, {SYNC_PORT} \
                  by default"
             ),
+            None if causes.contains("holds Cfg of epoch") => {
+                "the agent has followed a later restore, or one with a fast clock; to give that \
+                 up, stop the agent, remove the folder sync in its data folder, and start it"
+                    .to_owned()
+            }
             None => {
                 "the agent keeps trying; check its parents, the firewall and its token".to_owned()
             }
