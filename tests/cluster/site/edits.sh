@@ -386,13 +386,14 @@ rolled_back_moves() {
     "files: {f: {$at, mode: '0600', content: a=2}}"
 }
 
+is_at_rest() {
+  curl -fsS "$URL/v1/nodes/n1" |
+    jq -e '.status.revision >= .revision and .status.phase != "InFlight" and (.status.step | test("never"))'
+}
+
 # The marks of a rollback stay in the Cfg of a node as long as any of its resources fails.
 rolled_back_while_failing() {
   local before match
-  is_at_rest() {
-    curl -fsS "$URL/v1/nodes/n1" |
-      jq -e '.status.revision >= .revision and .status.phase != "InFlight" and (.status.step | test("never"))'
-  }
   kraken label n1 role=web
   profile failing role=web "execs: {never: {check: ['false'], apply: ['false']}}"
   echo a=0 >conf

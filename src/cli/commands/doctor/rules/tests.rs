@@ -105,7 +105,7 @@ fn the_problems_of_a_quorum_are_found() {
     let rows: [(Change, bool, &str); 8] = [
         (|_| {}, true, ""),
         (|it| it.leader = None, true, "Failed: m1 has no leader"),
-        (|it| drop(it.members.remove(0)), true, "Failed: m1 was removed"),
+        (|it| drop(it.members.remove(0)), true, "Failed: m1 is not a member"),
         (|_| {}, false, "Failed: the quorum does not work"),
         (|it| it.cluster = None, false, "Failed: m1 is in no cluster"),
         (|it| it.members[2].voter = false, true, "Warning: 2 voting members"),
