@@ -115,8 +115,8 @@ pub(super) fn require_complete(named: &[PathBuf], bundle: &Bundle) -> Result<(),
     let words =
         format!("{} is in git but not checked out, and would count as deleted", path.display());
     Err(Failure::failed(words).hint(
-        "run `git submodule update --init --recursive` or `git sparse-checkout disable`; list it \
-         in .krakenignore only if nothing of it is applied, or all of that is to be deleted",
+        "run `git submodule update --init --recursive` or `git sparse-checkout disable`; to leave \
+         it out, list it in .krakenignore, but then what was applied from it counts as deleted",
     ))
 }
 

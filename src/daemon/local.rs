@@ -94,8 +94,8 @@ impl AgentStatus {
                  by default"
             ),
             None if causes.contains("holds Cfg of epoch") => {
-                "the agent has followed a later restore, or one with a fast clock; to give that \
-                 up, stop the agent, remove the folder sync in its data folder, and start it"
+                "the agent's cached desired state is from a newer restore than this cluster's; to \
+                 discard it, stop the agent, remove the folder sync in its data folder, and start it"
                     .to_owned()
             }
             None => {

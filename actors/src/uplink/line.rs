@@ -207,7 +207,9 @@ impl<O: Owner> Line<O> {
             let (why, deferred, better) = match Box::pin(self.attach(parent.clone())).await {
                 Over::Stopped => return,
                 Over::Redial(why) => (why, None, None),
-                Over::Found(it) => (format!("it has no quorum, but {it} has"), None, Some(it)),
+                Over::Found(it) => {
+                    (format!("it has no quorum; moving to {it}, which has one"), None, Some(it))
+                }
                 Over::Closed(why, deferred) => (why, deferred, None),
             };
             tracing::debug!(%parent, %why, "no connection to the parent");

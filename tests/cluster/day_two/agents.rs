@@ -62,7 +62,7 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     let cause = format!("its parent {m1} has no quorum");
     shell.soon(&format!("! {status}"), &cause).await?;
     shell.fails("kraken doctor -c n1/kraken.toml", &cause).await?;
-    assert!(!cluster.job("n1")?.errors().contains("it has no quorum, but"));
+    assert!(!cluster.job("n1")?.errors().contains("it has no quorum; moving to"));
     cluster.start_node("m2")?;
     cluster.start_node("m3")?;
     shell.soon(status, "parent: ").await?;
@@ -78,7 +78,7 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, has no quorum").await?;
     cluster.start_node("n1")?;
     arrives(&shell, "moved").await?;
-    assert!(cluster.job("n1")?.errors().contains("it has no quorum, but"));
+    assert!(cluster.job("n1")?.errors().contains("it has no quorum; moving to"));
     cluster.pass()
 }
 
