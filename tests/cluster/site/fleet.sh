@@ -541,6 +541,7 @@ restarted_with_stopped_module() {
   soon holds n1 f new
   soon says 'module service' kraken why n1
   exits 3 'n1: ' kraken wait n1 --timeout 3s
+  soon says 'kraken_objects_failing 1' kraken_metrics
   kraken set n1 modules/service/state=RUN
   converged n1
 }
@@ -556,6 +557,7 @@ failed_module() {
   touch broken
   soon says 'rules, which has failed' kraken why n1
   exits 3 'rules, which has failed' kraken wait n1 --timeout 1s
+  soon says 'kraken_objects_failing 1' kraken_metrics
   rm broken
   PATIENCE=150 converged n1
 }

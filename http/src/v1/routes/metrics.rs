@@ -12,6 +12,7 @@ use kraken_actors::{
 };
 use kraken_engine::{
     decide::staging::RolloutState,
+    explain,
     fleet::Fleet,
     model::{
         dsc::Dsc,
@@ -20,9 +21,10 @@ use kraken_engine::{
         installation::INSTALLATION_PATH,
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
-        program::module_at,
+        object::Object,
+        program::{self, module_at},
         status::{PhaseName, Status},
-        time::Millis,
+        time::{Ahead, Millis, Moment},
         value::Value,
     },
     store::Store,
@@ -200,7 +202,9 @@ impl Counts {
                 self.of_modules.extend(of_modules(&object.key.name, dsc));
                 self.crashing += crashing(dsc, now);
             }
-            self.failing += u64::from(dsc.is_some_and(is_failing));
+            self.failing += u64::from(
+                dsc.is_some_and(|dsc| is_failing(dsc) || lacks_module(object, dsc, fleet, now)),
+            );
             self.attached += u64::from(link == Some(Link::Up.as_str()));
             let power = dsc.and_then(|dsc| dsc.value("/physState")?.as_str());
             // A restart of all members forgets links, but not that an agent has been there.
@@ -221,6 +225,13 @@ fn is_failing(dsc: &Dsc) -> bool {
         Some(PhaseName::InFlight) => Status::of(dsc).is_some_and(|it| it.attempts > 0),
         Some(PhaseName::Converged | PhaseName::Waiting | PhaseName::Frozen) | None => false,
     }
+}
+
+/// Whether a node cannot converge because one of its modules has failed or is stopped.
+fn lacks_module(node: &Object, dsc: &Dsc, fleet: &Fleet, now: Millis) -> bool {
+    let now = Moment { steady: now, ahead: Ahead::default() };
+    let waits_for = || explain::status(node, dsc, fleet.catalog(), now)?.waits_for;
+    program::halted(dsc).next().is_some() && waits_for().is_some_and(|it| it.contains("module "))
 }
 
 /// The services of a node that keep crashing. One that runs for a while each time is converged.
