@@ -8,6 +8,7 @@ pub mod fixed;
 mod identity;
 pub mod inspection;
 mod manifest;
+mod mark;
 mod order;
 #[cfg(test)]
 mod tests;
@@ -19,12 +20,12 @@ pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
     identity::{describe_conflict, disagreement, dropped_revocations, removed},
+    mark::{RETURNED, latest_undo, outstanding, written_at},
     order::{Followers, Order, Wait, followers, handovers, order, successors},
 };
 use crate::model::{
     blob::BLOB,
     expression::is_prototype,
-    id::Revision,
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
     state::State,
@@ -66,9 +67,9 @@ pub const DERIVED: &str = "kraken.";
 pub const OBSERVED: &str = "kraken.observed";
 /// Marks a tombstone: a resource that is no longer declared, and has yet to be cleaned up.
 pub const LEAVING: &str = "kraken.leaving";
-/// Marks a resource that is to be restored: `@REVISION`, and then the settings concerned. A
-/// tombstone lists [`OBSERVED`] if it goes back only to when it was last observed, and [`LEAVING`]
-/// if it had left before the rollback.
+/// Marks a resource that is to be restored: for each undo `@REVISION`, and then the settings
+/// concerned. A tombstone lists [`OBSERVED`] if it goes back only to when it was last observed, and
+/// [`LEAVING`] if it had left before the rollback.
 pub const UNDONE: &str = "kraken.undone";
 /// In such a mark, this precedes the revision that a rollback returns to.
 pub const BACK_TO: &str = "kraken.to=";
@@ -154,11 +155,6 @@ pub fn dropped_items<'a>(cfg: &'a State, prefix: &str, key: &str) -> Vec<&'a str
     entries
         .filter_map(|it| it.strip_prefix(DROPPED)?.strip_prefix(key)?.strip_prefix('='))
         .collect()
-}
-
-/// The revision of the write that made a mark.
-pub fn written_at(mark: &Value) -> Option<Revision> {
-    mark.texts().next()?.strip_prefix('@')?.parse().ok().map(Revision::new)
 }
 
 /// Whether a resource is a tombstone that is restored, and not removed.

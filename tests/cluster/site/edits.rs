@@ -36,6 +36,12 @@ async fn a_second_rollback_finds_the_original_while_another_resource_fails() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_finished_rollback_leaves_later_writes_alone_while_another_resource_fails() -> Result<()>
+{
+    on_a_fleet(Shape::of(1, 1), "rolled_back_only_once").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_resource_is_observed_again_after_its_predecessor_has_changed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rechecked_successors").await
 }

@@ -409,6 +409,28 @@ rolled_back_while_failing() {
   done
 }
 
+conf_is() { [[ "$(stat -c %a conf) $(<conf)" = "$1 $2" ]]; }
+
+# A mark that the node has carried out does not take back the writes that follow it.
+rolled_back_only_once() {
+  local before at="path: $PWD/conf"
+  kraken label n1 role=web
+  profile failing role=web "execs: {never: {check: ['false'], apply: ['false']}}"
+  # gives SETTINGS MODE CONTENT: declares the file, and waits until it is like that.
+  gives() { declares "files: {f: {$at, $1}}" && soon conf_is "$2" "$3" && soon is_at_rest; }
+  returns() { kraken rollback "$before" --all && soon conf_is "$1" "$2" && soon is_at_rest; }
+  echo original >conf
+  gives "mode: '0600'" 600 original
+  before=$(revision)
+  gives "mode: '0600', content: first" 600 first
+  returns 600 original
+  gives "mode: '0600', content: second" 600 second
+  gives "mode: '0640'" 640 second
+  before=$(revision)
+  gives "mode: '0600', content: third" 600 third
+  returns 640 second
+}
+
 # What a resource's predecessor brings is seen before the later ones go on.
 rechecked_successors() {
   kraken label n1 role=web

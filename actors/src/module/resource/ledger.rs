@@ -4,6 +4,7 @@
 //! file `HASH.NUMBER` for the data of each version. Only the agent's user can read them.
 
 mod entry;
+mod marks;
 mod rewinds;
 mod start;
 
@@ -18,11 +19,11 @@ use std::{
 };
 
 use kraken_engine::model::{
+    id::Revision,
     mutex::lock,
     resource::{self, Refresh, inspection::SavedVersion},
     state::State,
     time::{Millis, whole_ms},
-    value::Value,
 };
 use kraken_os::atomic_file::{self, Fresh};
 use serde::{Serialize, de::DeserializeOwned};
@@ -77,6 +78,8 @@ struct Index {
     names: BTreeMap<String, BTreeSet<String>>,
     /// By identity, for the resources of the latest Cfg that have any.
     followers: BTreeMap<String, Followers>,
+    /// By key in Cfg: the latest undo that is done, while the resource has a mark.
+    undone: BTreeMap<String, Revision>,
 }
 
 impl Index {
@@ -96,8 +99,8 @@ fn create_folder(folder: &Path) -> io::Result<()> {
 }
 
 /// The earliest revision that a mark goes back to.
-fn back_to(mark: &Value) -> Option<i64> {
-    mark.texts().filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok()).min()
+fn back_to(mark: &[&str]) -> Option<i64> {
+    mark.iter().filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok()).min()
 }
 
 impl Ledger {
@@ -116,6 +119,10 @@ impl Ledger {
                     }
                 }
             }
+        }
+        for (name, done) in index.entries.values().filter_map(|it| Some((&it.name, it.undone?))) {
+            let latest = index.undone.entry(name.clone()).or_default();
+            *latest = done.max(*latest);
         }
         Ok(Self { folder, index: Mutex::new(index) })
     }
@@ -171,6 +178,7 @@ impl Ledger {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let version = Version::of(snapshot, Millis::new(whole_ms(now)));
             let added = entry.save(claim, version, is_removal, index.revision);
+            entry.undone = index.undone.get(&entry.name).copied();
             if !index.is_synced || !self.folder.exists() {
                 create_folder(&self.folder)?;
                 self.folder.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_folder)?;
@@ -221,6 +229,7 @@ impl Ledger {
             }
             index.start = Some(start);
         }
+        index.undone.retain(|name, _| roster.pending.contains(name));
         index.followers.clear();
         for (identity, followers) in roster.followers_by_identity() {
             let known = index.followers.entry(identity.clone()).or_default();
@@ -229,7 +238,8 @@ impl Ledger {
             }
         }
         let updated = |entry: &Entry| {
-            let (next, identity) = (entry.following(roster), &entry.identity);
+            let (next, identity) =
+                (entry.following(roster, |it| index.is_pending(it, roster)), &entry.identity);
             let followers = index.followers.get(identity).cloned().unwrap_or_default();
             if followers == entry.followers || !roster.declares(identity) {
                 return next;
@@ -255,15 +265,19 @@ impl Ledger {
         roster: &Roster,
         group: fn(&str) -> &str,
     ) -> Vec<Revert> {
-        let Some(mark) = resource::undo_mark(cfg, prefix) else { return Vec::new() };
         let (index, leaves) = (lock(&self.index), resource::is_leaving(cfg, prefix));
+        let mark = index.outstanding(cfg, prefix);
+        if mark.is_empty() {
+            return Vec::new();
+        }
         let left =
             index.of_name(&claim.name).filter(|it| !roster.claims.contains_key(&it.identity));
         // Two identities may overlap, as two patterns of one line do, so the later goes back first.
         let mut left: Vec<_> = left.collect();
         left.sort_by_key(|it| std::cmp::Reverse(it.began()));
         let declared = &roster.claims.get(&claim.identity).unwrap_or(claim).keys;
-        let undone = mark.texts().map(group).filter(|it| *it == STATE || !declared.contains(*it));
+        let undone =
+            mark.iter().map(|it| group(it)).filter(|it| *it == STATE || !declared.contains(*it));
         let undone: Vec<&str> = undone.collect();
         let own = index.entries.get(&claim.identity).filter(|_| !leaves);
         let since = match () {
@@ -271,7 +285,7 @@ impl Ledger {
             () if undone.contains(&resource::OBSERVED) => Since::Enforced,
             () => Since::Declared,
         };
-        let back_to = back_to(mark);
+        let back_to = back_to(&mark);
         left.into_iter()
             .flat_map(|it| it.whole_reverts(since, back_to))
             .chain(own.into_iter().flat_map(|it| it.reverts_of(&undone, back_to)))
@@ -292,11 +306,11 @@ impl Ledger {
         }
         let start = index.start.as_ref()?;
         let written = i64::try_from(resource::written_at(mark)?.get()).ok();
+        let back_to = back_to(&mark.texts().collect::<Vec<_>>());
         // One that has left before then is unknown here.
-        let may_have_left =
-            entry.is_none() && (back_to(mark).is_some() || written? <= start.revision);
+        let may_have_left = entry.is_none() && (back_to.is_some() || written? <= start.revision);
         let was_declared = start.identities.contains(identity) || may_have_left;
-        let is_passed = back_to(mark).is_none_or(|to| to < start.revision);
+        let is_passed = back_to.is_none_or(|to| to < start.revision);
         (was_declared && is_passed && !entry.is_some_and(|it| it.has_differed)).then(|| {
             format!(
                 "{identity} has no saved original from before revision {}: if Kraken changed it \

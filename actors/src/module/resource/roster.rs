@@ -9,7 +9,7 @@ use std::{
 
 use kraken_engine::model::{
     expression,
-    id::Uid,
+    id::{Revision, Uid},
     inherit,
     mutex::lock,
     path::Path,
@@ -52,6 +52,8 @@ pub struct Roster {
     pub absent: BTreeSet<String>,
     /// The keys of those that have yet to be removed or restored.
     pub pending: BTreeSet<String>,
+    /// By key: the write that has marked a resource that stays.
+    pub(super) marked: BTreeMap<String, Revision>,
     /// By key: why a resource cannot be enforced beside another.
     pub conflicts: BTreeMap<String, String>,
     /// The name of the type.
@@ -151,6 +153,10 @@ impl Roster {
                 continue;
             }
             roster.enforced.insert(name.to_owned());
+            let mark = resource::undo_mark(cfg, &prefix);
+            let write = mark.and_then(resource::latest_undo);
+            let write = write.filter(|_| write == mark.and_then(resource::written_at));
+            roster.marked.extend(write.map(|it| (name.to_owned(), it)));
             roster.absent.extend(of.is_absent(cfg, &prefix).then(|| name.to_owned()));
             let Some(claim) = claim(name) else { continue };
             let Some(first) = roster.claims.get_mut(&claim.identity) else {

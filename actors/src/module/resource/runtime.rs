@@ -292,8 +292,7 @@ impl Core {
                 *value = rendered.map_err(MutateError::Transient)?.unwrap_or_else(|| value.clone());
             }
         }
-        let undone: Vec<&str> =
-            resource::undo_mark(&node.cfg, prefix).into_iter().flat_map(Value::texts).collect();
+        let undone = self.ledger.outstanding((&node.cfg, prefix));
         instance.unset = self.ledger.keys(&instance.identity);
         instance
             .unset

@@ -186,6 +186,10 @@ impl Fallback {
         .departures();
         let mut cfg = resource::without(&after, |it| resource::is_leaving(&departures, it));
         cfg.put_all(&departures);
+        for (path, mark) in departures.iter().filter(|it| is_mark(it.0.as_str())) {
+            let entries = mark.texts().chain([resource::RETURNED]);
+            cfg.put(path.as_str(), Some(entries.map(Into::into).collect()));
+        }
         // Another generation ends the backoff of what has failed on the candidate.
         Some(Arc::new(Object { generation: !candidate.generation, ..candidate.with_cfg(cfg) }))
     }

@@ -30,12 +30,12 @@ use std::{
 
 pub use self::outlines::{add_outlines, outlines};
 use super::{
-    BACK_TO, DROPPED, EDIT_TYPES, FILE_CONTENTS, Followers, LEAVING, NOTIFY_KEYS, OBSERVED,
-    OnLeave, PRECEDES_FILE, Refresh, ResourceType, TURN, UNDONE, WATCH_KEYS,
+    DROPPED, EDIT_TYPES, FILE_CONTENTS, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave,
+    PRECEDES_FILE, Refresh, ResourceType, TURN, UNDONE, WATCH_KEYS,
     declaration::normal_path,
     fixed, followers,
     identity::{Identities, identities},
-    is_derived, is_enforced, is_leaving, is_observed, is_restored, prefixes, undo_mark, written_at,
+    is_derived, is_enforced, is_leaving, is_observed, is_restored, mark, prefixes, undo_mark,
 };
 use crate::model::{
     expression::{self, is_prototype},
@@ -129,8 +129,7 @@ impl Transition<'_> {
         self.pass_on_turns(&mut values);
         values.extend(self.undo_of_instances().map(|it| (expression::UNDO.to_owned(), it)));
         for (path, keys) in handed_over.into_iter().filter(|it| !it.1.is_empty()) {
-            let own = values.get(&path).into_iter().flat_map(|it| it.texts().skip(1));
-            let mark = self.mark(own.chain(keys).collect());
+            let mark = self.mark_over(keys, values.get(&path).into_iter().flat_map(Value::texts));
             values.insert(path, mark);
         }
         values.into_iter().fold(State::new(), |mut state, (path, value)| {
@@ -371,20 +370,30 @@ impl Transition<'_> {
         }
         let earlier = pending.into_iter().flat_map(Value::texts);
         let earlier = earlier.filter(|it| !self.is_back(prefix, it));
-        if keys.is_empty() {
+        // A retry of a reverted rollback brings its mark again, which must not count as done then.
+        if keys.is_empty() && !(pending.is_some() && self.reverts_change_of(prefix)) {
             return pending.map(|_| earlier.map(Value::from).collect());
         }
-        keys.extend(earlier.skip(1));
-        Some(self.mark(keys))
+        Some(self.mark_over(keys, earlier))
+    }
+
+    /// Whether the write is the undo of a rollout, and changes the declaration of a resource.
+    fn reverts_change_of(&self, prefix: &str) -> bool {
+        let [old, new] =
+            [self.before, self.after].map(|cfg| cfg.below(prefix).filter(|it| !is_derived(it.0)));
+        self.is_undo && self.back_to.is_none() && !old.eq(new)
     }
 
     fn mark(&self, keys: BTreeSet<&str>) -> Value {
-        let target = self.back_to.map(|it| format!("{BACK_TO}{it}"));
-        let keys: BTreeSet<&str> = keys.into_iter().chain(target.as_deref()).collect();
-        [format!("@{}", self.revision).into()]
-            .into_iter()
-            .chain(keys.into_iter().map(Value::from))
-            .collect()
+        self.mark_over(keys, [])
+    }
+
+    fn mark_over<'a>(
+        &self,
+        keys: BTreeSet<&str>,
+        earlier: impl IntoIterator<Item = &'a str>,
+    ) -> Value {
+        mark::stack((self.revision, self.back_to), keys, earlier)
     }
 
     /// A tombstone keeps its mark. Another rollback may go further back, or take back the one that
@@ -395,11 +404,7 @@ impl Transition<'_> {
         match (pending, self.back_to) {
             (None, _) => self.mark(observed.into_iter().collect()),
             (Some(mark), None) => mark.clone(),
-            (Some(mark), Some(to)) => {
-                let is_undone = written_at(mark).is_some_and(|it| to < it);
-                let keys = mark.texts().skip(1);
-                self.mark(keys.filter(|it| !(is_undone && it.starts_with(BACK_TO))).collect())
-            }
+            (Some(mark), Some(_)) => self.mark_over(BTreeSet::new(), mark.texts()),
         }
     }
 

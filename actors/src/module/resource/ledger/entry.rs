@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kraken_engine::model::time::Millis;
+use kraken_engine::model::{id::Revision, time::Millis};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -42,6 +42,9 @@ pub(super) struct Entry {
     /// The resources that followed it when it was last declared.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) followers: Followers,
+    /// The undo that was done, but still marked in Cfg, when its latest version was saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) undone: Option<Revision>,
     /// By [location](Claim::location).
     #[serde(default)]
     originals: BTreeMap<String, Originals>,
@@ -283,15 +286,21 @@ impl Entry {
         self.versions.extract_if(.., |number, _| !kept.contains(number)).map(|it| it.0).collect()
     }
 
-    /// The entry for a new Cfg, if it changes.
-    pub(super) fn following(&self, roster: &Roster) -> Option<Self> {
+    /// The entry for a new Cfg, if it changes. It waits while one of its keys `is_pending`.
+    pub(super) fn following(
+        &self,
+        roster: &Roster,
+        is_pending: impl Fn(&str) -> bool,
+    ) -> Option<Self> {
         let heir = roster.claims.get(&self.identity).map_or(&self.name, |it| &it.name);
-        if self.originals.is_empty()
-            || [&self.name, heir].iter().any(|it| roster.pending.contains(*it))
+        if self.originals.is_empty() && self.undone.is_none()
+            || is_pending(&self.name)
+            || is_pending(heir)
         {
             return None;
         }
         let mut next = self.clone();
+        next.undone.take_if(|_| !roster.pending.contains(&self.name));
         for it in next.originals.values_mut() {
             if let Some(claim) = roster.claims.get(&self.identity) {
                 next.name.clone_from(&claim.name);

@@ -94,7 +94,9 @@ impl Core {
         if let Some(warning) = self.missing_original(instance) {
             self.reporter.event(instance.node.uid, warning).await;
         }
-        reverts.iter().try_for_each(|it| self.ledger.finish(it))
+        reverts.iter().try_for_each(|it| self.ledger.finish(it))?;
+        self.ledger.finish_undo((&instance.node.cfg, &instance.prefix));
+        Ok(())
     }
 
     fn is_rewound(&self, instance: &Instance, revert: &Revert) -> bool {

@@ -249,6 +249,7 @@ impl Folder {
             }
             self.ledger.finish(&revert).map_err(Error::Ledger)?;
         }
+        self.ledger.finish_undo((&target.cfg, &target.prefix()));
         Ok(warnings)
     }
 

@@ -10,7 +10,7 @@ fn claim(keys: &[&str]) -> Claim {
 fn change(entry: &mut Entry, keys: &[&str], before: u8) {
     let mut roster = Roster::default();
     roster.claims.insert("/a".to_owned(), claim(keys));
-    *entry = entry.following(&roster).unwrap_or(entry.clone());
+    *entry = entry.following(&roster, |_| false).unwrap_or(entry.clone());
     let snapshot = Snapshot { exists: true, data: vec![before], ..Snapshot::default() };
     entry.save(&claim(keys), Version::of(&snapshot, Millis::ZERO), false, before.into());
     entry.trim();
@@ -36,7 +36,7 @@ fn originals_outlast_any_number_of_changes() {
 fn a_second_takeover_has_its_own_original() {
     let mut entry = Entry::new("/a");
     change(&mut entry, &["x"], 1);
-    entry = entry.following(&Roster::default()).unwrap();
+    entry = entry.following(&Roster::default(), |_| false).unwrap();
     assert_eq!(entry.existed(), None);
     change(&mut entry, &["x"], 2);
     assert_eq!(originals(&entry, Since::Declared), [2]);
@@ -49,7 +49,7 @@ fn observe_mode_keeps_the_original() {
     let (mut entry, mut roster) = (Entry::new("/a"), Roster::default());
     change(&mut entry, &["x"], 1);
     roster.observed.insert("/a".to_owned(), "a".to_owned());
-    entry = entry.following(&roster).unwrap();
+    entry = entry.following(&roster, |_| false).unwrap();
     change(&mut entry, &["x"], 2);
     assert_eq!([Since::Declared, Since::Enforced].map(|it| originals(&entry, it)), [[1], [2]]);
 }
@@ -61,7 +61,7 @@ fn a_finished_rollback_leaves_nothing_to_repeat() {
     entry.save(&claim(&[]), Version::of(&present, Millis::ZERO), true, 1);
     change(&mut entry, &["x"], 2);
     roster.observed.insert("/a".to_owned(), "a".to_owned());
-    entry = entry.following(&roster).unwrap();
+    entry = entry.following(&roster, |_| false).unwrap();
     let revert = |entry: &Entry| entry.whole_reverts(Since::Declared, Some(0)).next().unwrap();
     assert_eq!((revert(&entry).base(), revert(&entry).versions["x"]), (Some(1), 1));
     entry.finish(&revert(&entry));
