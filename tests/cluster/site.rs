@@ -234,6 +234,11 @@ async fn a_change_that_crashes_or_misses_its_deadline_is_reverted() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_was_reverted_restores_the_original_when_it_is_retried() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "retried_rollback").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_undo_keeps_later_writes_and_a_prune_keeps_its_guard() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "exact_undo").await
 }

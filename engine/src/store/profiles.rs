@@ -228,11 +228,28 @@ impl Store {
         cfg: &State,
         is_undo: bool,
     ) -> State {
+        self.departing(index, [enforced, enforced], cfg, is_undo)
+    }
+
+    /// The Cfg of a node that is reverted to `previous`, for a retry. It keeps its undo marks, and
+    /// new ones get another revision than those of the revert.
+    pub(super) fn for_retry(&mut self, previous: &Object, node: &Object) -> State {
+        self.departing(node.revision, [previous, node], &node.cfg, false)
+    }
+
+    /// `cfg` with the departures from `enforced`, and with those that `node` has yet to finish.
+    fn departing(
+        &mut self,
+        index: Revision,
+        [enforced, node]: [&Object; 2],
+        cfg: &State,
+        is_undo: bool,
+    ) -> State {
         let (catalog, mut cfg) = (self.catalog.clone(), cfg.clone());
         let Some(schema) = catalog.node_schema() else { return cfg };
         cfg.put(inherit::DEPARTURES, None);
         let mut departures = departures::Departures::new(schema, index, &[]).undoing(is_undo);
-        let id = departures.after(&mut self.profiles, Some(enforced), enforced, &cfg);
+        let id = departures.after(&mut self.profiles, Some(enforced), node, &cfg);
         cfg.put(inherit::DEPARTURES, id.ok().flatten());
         cfg
     }

@@ -39,6 +39,32 @@ reverts() {
   converged 'n[1-3]'
 }
 
+# The canary converges on a rollback, fails during its bake, and gets the rollback again.
+retried_rollback() {
+  local before
+  kraken label n1 role=app
+  echo original | tee conf other >open
+  profile app role=app "files: {f: {path: $PWD/conf, mode: '0600'}},
+    services: {app: {command: sh, args: [-c, 'while test -e $PWD/open; do sleep 0.2; done; exit 1']}}"
+  converged n1
+  kraken apply -f - <<<"{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 10m, onFailure: revert}}"
+  before=$(revision)
+  kraken set profile/app --now node/services- node/files/{f,g}/content=ours node/files/g/path="$PWD/other"
+  kraken rollout status --wait
+  soon grep ours other
+  kraken rollback "$before" --all
+  soon says Baking kraken rollout status
+  [[ $(cat conf other) = $'original\noriginal' ]]
+  rm open
+  soon says 'Stopped*n1: reverted' kraken rollout status
+  soon grep ours conf
+  soon grep ours other
+  touch open
+  kraken rollout retry
+  soon grep original conf
+  soon grep original other
+}
+
 kraken_metrics() { curl -fsS "$URL/metrics"; }
 
 exact_undo() {

@@ -77,7 +77,15 @@ impl Store {
         (kept != *all || node.cfg.get(inherit::FORMER).is_some()).then_some(kept)
     }
 
-    /// Gives those departures to the cleaned Cfg of a node.
+    /// Whether the departures of a node have undo marks, and do not take it out of a scheduler.
+    pub(crate) fn is_only_undoing(&self, node: &Object) -> bool {
+        let is_mark = |path: &str| path.ends_with(resource::UNDONE) || path == expression::UNDO;
+        self.profiles.listed(node.cfg.get(inherit::DEPARTURES)).first().is_some_and(|it| {
+            it.values.iter().any(|it| is_mark(it.0.as_str())) && !batch::is_leaving(&it.values)
+        })
+    }
+
+    /// Gives its [scheduler's departures](Self::scheduler_departures) to a cleaned Cfg.
     pub(in crate::store) fn keep_scheduler(&mut self, node: Uid, cleaned: &mut State) {
         let kept = self.objects.get(&node).and_then(|it| self.scheduler_departures(it));
         cleaned.put(inherit::DEPARTURES, kept.and_then(|it| store(&mut self.profiles, it)));

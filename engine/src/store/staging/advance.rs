@@ -318,7 +318,7 @@ impl Store {
             let previous = self.with_decisions(&previous, &node);
             let mut held =
                 previous.with_cfg(self.with_departures(index, &enforced, &previous.cfg, true));
-            let mut cfg = self.with_departures(index, &previous, &node.cfg, false);
+            let mut cfg = self.for_retry(&previous, &node);
             cfg.put(inherit::HELD_BY, Some(policy.name.as_str().into()));
             Mark::renew(&mut cfg, index, None);
             held.cfg.put(inherit::CONFIRM, cfg.get(inherit::CONFIRM).cloned());
