@@ -1,4 +1,4 @@
-//! Carries the requests of `kraken run`, `logs`, `drift` and `upgrade` down the sync connections.
+//! Carries the requests of `kraken run`, `logs`, `drift`, `wait` and `upgrade` to a node.
 //!
 //! Each request has one prompt reply, so no node on the way keeps anything about a command.
 
@@ -15,6 +15,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use kraken_engine::{
     fleet::{
+        Fleet,
         order::in_flight::Connection,
         route::{Seen, first_to},
         sync::frame::Frame,
@@ -48,7 +49,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// that request every two seconds.
 const FORWARDED_RUN_FOR: Duration = Duration::from_secs(4);
 /// Why a request is not delivered to a node that would not understand it.
-pub(crate) const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
+pub const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
 /// How often a request is forwarded at most.
 const FORWARDS_MAX: u32 = 16;
 
@@ -144,7 +145,7 @@ impl Shell {
     }
 
     async fn execute(&self, request: ShellRequest) -> ShellReply {
-        let Inner { jobs, data, host, .. } = &*self.0;
+        let Inner { jobs, data, host, state, .. } = &*self.0;
         match request {
             ShellRequest::Start { job, command, timeout_ms } => {
                 jobs.start(job, command, Duration::from_millis(timeout_ms)).await
@@ -158,6 +159,12 @@ impl Shell {
                     .map_or_else(ShellReply::Failed, |it| ShellReply::Upgrade(Box::new(it))),
                 None => ShellReply::Unreachable("it accepts no upgrade yet".to_owned()),
             },
+            ShellRequest::Status => {
+                let own = |fleet: &Fleet| {
+                    ShellReply::status(fleet.node(fleet.me()).and_then(|it| fleet.seen(it.uid)))
+                };
+                state.read(own).await.unwrap_or_else(|_| not_connected())
+            }
             ShellRequest::Wait(job) => jobs.wait(job).await,
             ShellRequest::Cancel(job) => jobs.cancel(job),
             ShellRequest::Read { source, cursor, lines } => {
@@ -175,7 +182,10 @@ impl Shell {
             *lock(&self.0.forwarded_run_at) = Some(Instant::now());
         }
         let (sender, reply) = oneshot::channel();
-        let is_new = matches!(call.request, ShellRequest::Inspect(_) | ShellRequest::Upgrade(_));
+        let is_new = matches!(
+            call.request,
+            ShellRequest::Inspect(_) | ShellRequest::Upgrade(_) | ShellRequest::Status
+        );
         let understands = |child: &&mut Child| child.level >= RESOURCE_LEVEL || !is_new;
         let registered =
             lock(&self.0.children).get_mut(&connection).filter(understands).map(|child| {

@@ -69,6 +69,15 @@ impl Standing {
         self.total = self.total.max(before);
     }
 
+    /// Counts as not done the nodes of these node sets, by reason.
+    pub(crate) fn doubt(&mut self, reasons: BTreeMap<String, String>) {
+        for (reason, nodes) in reasons {
+            let names = nodeset::expand(&nodes).unwrap_or_default();
+            self.done = self.done.saturating_sub(names.len());
+            self.open.entry(reason).or_default().extend(names.iter().map(ToString::to_string));
+        }
+    }
+
     /// Whether all are there.
     pub(crate) fn is_done(&self) -> bool {
         self.open.is_empty()

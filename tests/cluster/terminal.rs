@@ -78,3 +78,21 @@ async fn why_tells_what_is_missing_and_wait_gives_up_in_time() -> Result<()> {
     assert_eq!(cluster.services().await?.len(), 3);
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_count_an_agent_that_has_stopped_since_its_last_report() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(3, 2)).await?;
+    let cli = cluster.cli();
+    cli.run(&["wait", "n[1-2]", "m[1-3]", "--timeout", "60s"]).await?;
+
+    // Its connection stays open, so the members notice nothing for some seconds.
+    cluster.pause("n2")?;
+    for condition in ["converged", "attached"] {
+        let waited =
+            cli.try_run(&["wait", "n[1-2]", "--for", condition, "--timeout", "1s"]).await?;
+        assert_eq!(waited.code, 3, "{waited:?}");
+    }
+    cluster.resume("n2")?;
+    cli.run(&["wait", "n[1-2]", "--timeout", "60s"]).await?;
+    cluster.pass()
+}

@@ -1,11 +1,14 @@
-//! The requests behind `kraken run`, `logs`, `drift` and `upgrade`. They pass through the sync
-//! connections and are never written to the Raft log.
+//! The requests behind `kraken run`, `logs`, `drift`, `wait` and `upgrade`. They pass through the
+//! sync connections and are never written to the Raft log.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
-    id::Name,
+    dsc::Dsc,
+    id::{Name, Revision},
+    mutation::Lane,
     resource::inspection::{Inspected, Inspection},
+    status::{PhaseName, Status},
     upgrade::{UpgradeRequest, UpgradeState},
 };
 
@@ -56,6 +59,8 @@ pub enum ShellRequest {
     Inspect(Inspection),
     /// A step of `kraken upgrade`. Only nodes of feature level 4 are sent this.
     Upgrade(UpgradeRequest),
+    /// Asks for the node's own status. Only nodes of feature level 4 are sent this.
+    Status,
 }
 
 /// A log on a node.
@@ -93,4 +98,14 @@ pub enum ShellReply {
     Inspected(Inspected),
     /// The answer to a step of an upgrade.
     Upgrade(Box<UpgradeState>),
+    /// The phase and the revision of the node's own status, if it has one.
+    Status(Option<(PhaseName, Revision)>),
+}
+
+impl ShellReply {
+    /// The reply to [`ShellRequest::Status`] of a node with this actual state.
+    pub fn status(dsc: Option<&Dsc>) -> Self {
+        let own = dsc.and_then(|it| Status::of_lane(it, Lane::Itself));
+        Self::Status(own.map(|it| (it.phase, it.revision)))
+    }
 }

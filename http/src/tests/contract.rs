@@ -465,6 +465,7 @@ async fn ask_site(contract: &mut Contract) {
         ("GET /v1/nodes/n1?view=effective&fields=origins", none.clone()),
         ("GET /v1/render/n1?file=a", none.clone()),
         ("GET /v1/drift", none.clone()),
+        ("GET /v1/probe", none.clone()),
         ("GET /v1/rollouts", none.clone()),
         ("POST /v1/rollouts/p/pause", none.clone()),
         ("POST /v1/rollouts/p/resume", none.clone()),

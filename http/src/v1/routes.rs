@@ -22,6 +22,7 @@ mod modules;
 mod objects;
 mod operations;
 mod page;
+mod probe;
 mod render;
 mod rollouts;
 mod saved;
@@ -93,6 +94,7 @@ pub(crate) fn handlers() -> Handlers {
         console::routes,
         render::routes,
         drift::routes,
+        probe::routes,
         saved::routes,
         rollouts::routes,
         shell::routes,

@@ -1,12 +1,18 @@
-//! `kraken wait`: until nodes are where they are asked to be. A node counts only once its decider
-//! speaks for the write that is waited for, so that what was true before the write does not count.
+//! `kraken wait`: waits for a condition. A status counts only if it is about the latest write, and
+//! that of a node only once its agent has confirmed it.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
-use kraken_client::Client;
-use kraken_engine::model::workload::{CLUSTER, MACHINE};
+use kraken_client::{Client, TargetsQuery};
+use kraken_engine::model::{
+    manifest::NODE_KIND,
+    workload::{CLUSTER, MACHINE},
+};
 use kraken_types::view::ObjectView;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     cli::{
@@ -29,8 +35,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The pause between polls at first. It grows with the time waited.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// How long a member may take to hear that an agent of another member has stopped.
-const PROPAGATION: Duration = Duration::from_millis(300);
+/// How long nodes get to confirm their status, even if the timeout ends sooner.
+const PROBE_MAX: Duration = Duration::from_secs(3);
 /// The fields that a poll needs. A node can have tens of thousands of paths.
 const FIELDS: &str = "status,frozen,labels,dsc/link";
 /// How long one look may take, where nothing is waited for.
@@ -108,70 +114,82 @@ async fn include_servers(client: &Client, clusters: &mut [ObjectView]) -> Result
     Ok(())
 }
 
+/// The nodes whose agents do not confirm the status that the member has, as node sets by reason.
+async fn unconfirmed(
+    client: &Client,
+    nodes: &Objects,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let listed = Objects::listed(Some(nodes));
+    let targets =
+        listed.names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
+    match client.probe(&targets.unwrap_or(TargetsQuery::All)).await {
+        // An older member cannot ask, and the next poll reports nodes that are gone.
+        Err(error)
+            if matches!(
+                error.code(),
+                Some("no_such_route" | "forbidden" | "no_such_object" | "no_such_thing")
+            ) =>
+        {
+            Ok(BTreeMap::new())
+        }
+        result => Ok(result?.unconfirmed),
+    }
+}
+
 impl Args {
-    /// Waits.
+    /// Polls until the condition holds or the time is up.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        // Who waits for no time wants to know how it is now, and to ask takes a moment.
         let start = Instant::now();
-        let deadline = start + self.timeout.max(LOOK_MAX);
+        // A timeout of 0 asks for the present state, which takes a moment to fetch.
+        let mut deadline = start + self.timeout.max(LOOK_MAX);
         let chosen = timeout_at(deadline, self.scope.objects(client, &self.words)).await;
         let (kind, nodes) = chosen.map_err(|_| self.no_answer())??;
-        let mut progress = console.progress();
-        let (mut standing, mut is_doubtful, mut was_down) = (None, false, false);
-        let mut client = client.clone();
-        let waited = async {
-            loop {
-                let begun = Instant::now();
-                let total = standing.as_ref().map_or(0, |before: &Standing| before.total);
-                let (now, is_down) = self.look(&client, &kind, &nodes, total).await?;
-                let what = format!("{kind}s {}", self.r#for.done());
-                let slowest = now.slowest(SystemTime::now());
-                progress.detail(&what, now.done, now.total, &slowest);
-                // A node that is done at once may have been restarted just before.
-                is_doubtful |=
-                    standing.is_none() && now.done > 0 && self.r#for != Condition::Deleted;
-                let is_early = is_doubtful && begun < start + PROPAGATION;
-                // The link of a restarted member is up just before its new status arrives.
-                let has_returned = std::mem::replace(&mut was_down, is_down) && !is_down;
-                let since = has_returned.then_some(begun).or(is_early.then_some(start));
-                let since = since.filter(|_| deadline > Instant::now() + LOOK_MAX / 2);
-                if let Some(since) = since.filter(|_| now.is_done()) {
-                    sleep_until(since + PROPAGATION).await;
-                    continue;
-                } else if now.is_done() {
-                    return Ok::<_, Failure>(now);
-                }
-                if standing.replace(now).is_none() {
-                    client = patient(&client)?;
-                }
-                sleep(pause(start.elapsed(), begun.elapsed())).await;
-            }
-        };
-        let waited = timeout_at(deadline, waited).await;
-        drop(progress);
-        match waited {
-            Ok(end) => {
-                let end = end?;
+        let (mut progress, mut client) = (console.progress(), client.clone());
+        let what = format!("{kind}s {}", self.r#for.done());
+        let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
+        let (mut standing, mut has_probed) = (None::<Standing>, false);
+        while Instant::now() < deadline {
+            let (begun, total) = (Instant::now(), standing.as_ref().map_or(0, |it| it.total));
+            let now = timeout_at(deadline, self.look(&client, &kind, &nodes, total)).await;
+            let Some(mut now) = now.ok().transpose()? else { break };
+            if now.is_done() && is_confirmed {
+                drop(progress);
                 if self.r#for == Condition::Converged {
-                    end.remarks().for_each(|it| console.note(it));
+                    now.remarks().for_each(|it| console.note(it));
                 }
-                console.print(format!("{0} of {0} {kind}s {1}", end.total, self.r#for.done()))
+                return console.print(format!("{0} of {0} {what}", now.total));
             }
-            Err(_) => {
-                Err(standing.map_or_else(|| self.no_answer(), |it| self.timed_out(&kind, &it)))
+            if now.is_done() {
+                if !std::mem::replace(&mut has_probed, true) {
+                    deadline = deadline.max(Instant::now() + PROBE_MAX);
+                }
+                let doubts = timeout_at(deadline, unconfirmed(&client, &nodes)).await;
+                let Some(doubts) = doubts.ok().transpose()? else { break };
+                // The status that the nodes have confirmed may be newer than this one.
+                if doubts.is_empty() {
+                    is_confirmed = true;
+                    continue;
+                }
+                now.doubt(doubts);
             }
+            progress.detail(&what, now.done, now.total, &now.slowest(SystemTime::now()));
+            if standing.replace(now).is_none() {
+                client = patient(&client)?;
+            }
+            sleep_until(deadline.min(Instant::now() + pause(start.elapsed(), begun.elapsed())))
+                .await;
         }
+        Err(standing.map_or_else(|| self.no_answer(), |it| self.timed_out(&kind, &it)))
     }
 
-    /// Polls how far the nodes are, and whether one that is to converge is down. `before` is their
-    /// earlier number.
+    /// Polls how far the objects are. `before` is their earlier number.
     async fn look(
         &self,
         client: &Client,
         kind: &str,
         nodes: &Objects,
         before: usize,
-    ) -> Result<(Standing, bool), Failure> {
+    ) -> Result<Standing, Failure> {
         let mut found =
             client.get_fields(kind, &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
         if kind == CLUSTER && self.r#for == Condition::Converged {
@@ -184,8 +202,7 @@ impl Args {
             nodes.require(client, kind, &found).await?;
             nodes.require_any(kind, &found.items)?;
         }
-        let is_down = |it: &ObjectView| it.dsc.as_ref().is_some_and(|it| it["link"] == "DOWN");
-        Ok((standing, self.r#for == Condition::Converged && found.items.iter().any(is_down)))
+        Ok(standing)
     }
 
     fn no_answer(&self) -> Failure {

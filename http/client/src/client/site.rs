@@ -5,7 +5,7 @@ use std::{marker::PhantomData, time::Duration};
 use hyper::Method;
 use kraken_types::view::{
     machines::{SerialData, SerialOpen},
-    site::{ContentView, DriftView, RunBody, RunLine, SavedView},
+    site::{ContentView, DriftView, ProbeView, RunBody, RunLine, SavedView},
     write::Written,
 };
 use serde::de::DeserializeOwned;
@@ -74,6 +74,12 @@ impl Client {
         self.raw_get(&format!("/v1/drift?{}", node_query(targets).unwrap_or_default()))
             .await?
             .json()
+    }
+
+    /// Asks nodes whether the member has their current status.
+    pub async fn probe(&self, targets: &TargetsQuery) -> Result<ProbeView, Error> {
+        let query = node_query(targets).unwrap_or_default();
+        self.raw_get(&format!("/v1/probe?{query}")).await?.json()
     }
 
     /// The versions of a resource that a node has saved, or one of them with its content.

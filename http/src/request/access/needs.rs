@@ -48,7 +48,7 @@ impl Need {
             (
                 "objects" | "watch" | "events" | "apply" | "txn" | "revisions" | "diff"
                 | "rollback" | "freezes" | "freeze" | "thaw" | "retry" | "render" | "rollouts"
-                | "run" | "logs" | "serial" | "drift" | "saved",
+                | "run" | "logs" | "serial" | "drift" | "probe" | "saved",
                 _,
             ) => Self::Objects,
             ("whoami" | "can" | "login" | "secrets" | "tokens" | "consoles", _)

@@ -141,6 +141,14 @@ pub struct DriftView {
     pub disconnected: String,
 }
 
+/// Whether a member has the current status of nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Probe")]
+pub struct ProbeView {
+    /// The nodes that have not confirmed it, as node sets, by the reason.
+    pub unconfirmed: BTreeMap<String, String>,
+}
+
 /// How one resource differs on some nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ResourceDifference")]

@@ -133,6 +133,11 @@ impl Files {
         self.dsc.iter().map(|(path, seen)| (path.clone(), seen.clone())).collect()
     }
 
+    /// All that it has reported.
+    pub(super) fn dsc(&self) -> &Dsc {
+        &self.dsc
+    }
+
     /// The reports and events since the last call.
     pub(super) fn take(&mut self) -> (Vec<Sighting>, Vec<Event>) {
         (std::mem::take(&mut self.reports), std::mem::take(&mut self.events))

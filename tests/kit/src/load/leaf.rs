@@ -355,6 +355,9 @@ impl Owner for Leaf {
     }
 
     fn reply(&self, call: &ShellCall) -> Option<ShellReply> {
+        if call.request == ShellRequest::Status {
+            return Some(ShellReply::status(self.files.as_ref().map(|it| it.dsc())));
+        }
         let ShellRequest::Inspect(Inspection::Compare { prefixes, proposed, .. }) = &call.request
         else {
             return None;

@@ -6,7 +6,8 @@ use kraken_types::{
         List,
         machines::{SerialData, SerialOpen},
         site::{
-            ContentView, DriftView, RolloutRecordView, RolloutView, RunBody, RunLine, SavedView,
+            ContentView, DriftView, ProbeView, RolloutRecordView, RolloutView, RunBody, RunLine,
+            SavedView,
         },
         write::Written,
     },
@@ -60,6 +61,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
             Path("/v1/drift"),
             "How the machines of nodes differ from their declared resources.",
             &[Answer { headers: &[], ..found(&[content(JSON, of::<DriftView>)]) }],
+        )
+    },
+    Operation {
+        takes: &[NAMES, SELECTOR],
+        fails: &[ANY, ASKED, NODE],
+        ..read(
+            "probe",
+            Path("/v1/probe"),
+            "Asks nodes whether this member has their current status.",
+            &[Answer { headers: &[], ..found(&[content(JSON, of::<ProbeView>)]) }],
         )
     },
     Operation {
