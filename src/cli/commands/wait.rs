@@ -153,6 +153,7 @@ impl Args {
             let now = timeout_at(deadline, self.look(&client, &kind, &nodes, total)).await;
             let Some(mut now) = now.ok().transpose()? else { break };
             if now.is_done() && is_confirmed {
+                progress.detail(&what, now.done, now.total, "");
                 drop(progress);
                 if self.r#for == Condition::Converged {
                     now.remarks().for_each(|it| console.note(it));
