@@ -54,7 +54,7 @@ use crate::{
     store::{
         Store,
         policy::{Cover, Policy, Position},
-        staging::Governor,
+        staging::{Governor, StagedChange},
     },
 };
 
@@ -218,7 +218,7 @@ fn cleanups(facts: Facts<'_>) -> Advance {
     let (store, mut advance) = (facts.store, Advance::default());
     let revertible = LazyCell::new(|| {
         let staged = store.staging().changes().filter(|it| it.is_staged());
-        staged.flat_map(|it| it.revertible()).map(|it| it.0).collect::<BTreeSet<_>>()
+        staged.flat_map(StagedChange::revertible).map(|it| it.0).collect::<BTreeSet<_>>()
     });
     for node in cleaning(store) {
         let Some(dsc) = facts.seen.get(&node.uid) else { continue };
