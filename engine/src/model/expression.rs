@@ -5,6 +5,7 @@ mod evaluation;
 mod instances;
 #[cfg(test)]
 mod tests;
+pub(crate) mod undo;
 
 use std::collections::BTreeMap;
 

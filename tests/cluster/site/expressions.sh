@@ -14,6 +14,29 @@ sites() {
       args: [-c, 'echo >>$PWD/{{ node.name }}.starts; exec sleep 600']}}"
 }
 
+# n2 gets a rollback together with later writes.
+late_rollback_of_instances() {
+  local before node
+  other() {
+    kraken apply -f - <<<"{kind: profile, name: other, cfg: {selector: role=web, expressions: true,
+      node: {files: {g: {path: '$PWD/{{ node.name }}.other', content: $1}}}}}"
+  }
+  kraken label 'n[1-2]' role=web
+  echo a=0 | tee n1.conf >n2.conf
+  kraken apply -f - <<<"{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 pause}}"
+  before=$(revision)
+  evaluated 'expressions: true' "lines: {a: {path: '$PWD/{{ node.name }}.conf', match: ^a=, line: a=bad}}" --now
+  converged 'n[1-2]'
+  kraken rollback "$before" --all
+  soon grep a=0 n1.conf
+  other one
+  other two
+  grep a=bad n2.conf
+  resumed() { kraken rollout resume || true; grep two n2.other; }
+  soon resumed
+  for node in n1 n2; do soon grep a=0 $node.conf; done
+}
+
 any_variables() {
   kraken apply -f - <<'END'
 kind: node

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     EVALUATION, FAILED, PENDING, Results, UNDO, Unknown, WITHHELD, instances::instances,
-    is_prototype, prototypes,
+    is_prototype, prototypes, undo,
 };
 use crate::model::{
     dsc::Dsc,
@@ -164,10 +164,34 @@ impl Evaluation {
         (before, after): (&State, &State),
         (cfg, old): (&State, &BTreeMap<String, State>),
     ) -> State {
-        let undo = cfg.get(UNDO).filter(|it| self.undo.as_ref() != Some(it));
+        let followed = self.undo.as_ref().and_then(resource::written_at);
+        let undo = cfg.get(UNDO).filter(|it| resource::written_at(it) != followed);
+        let mut all = self.transition(schema, (before, after), undo);
+        let is_undone = |it: &str| undo.is_some_and(|mark| !undo::excludes(mark, it));
+        let excluded = old.iter().filter(|it| undo.is_some() && !is_undone(it.0));
+        let excluded: BTreeSet<&str> = excluded.flat_map(|it| resource::prefixes(it.1)).collect();
+        if !excluded.is_empty() {
+            let plain = self.transition(schema, (before, after), None);
+            all = resource::without(&all, |it| excluded.contains(it));
+            all.put_all(&resource::without(&plain, |it| !excluded.contains(it)));
+        }
+        let is_observed = |it: &str| is_prototype(cfg, it) && resource::is_observed(cfg, it);
+        let old = old.iter().filter(|it| is_undone(it.0) || !is_observed(it.0)).map(|it| it.1);
+        let ours: BTreeSet<&str> =
+            old.chain([&self.departures]).flat_map(resource::prefixes).collect();
+        all.filtered(|path| resource::split(path.as_str()).is_some_and(|it| ours.contains(it.0)))
+    }
+
+    /// The departures of all resources. `undo` is the mark of the undo that causes them.
+    fn transition(
+        &self,
+        schema: &Schema,
+        (before, after): (&State, &State),
+        undo: Option<&Value>,
+    ) -> State {
         let back_to = undo.into_iter().flat_map(Value::texts);
         let mut back_to = back_to.filter_map(|it| it.strip_prefix(resource::BACK_TO)?.parse().ok());
-        let all = Transition {
+        Transition {
             schema,
             before,
             inherited: before,
@@ -178,12 +202,7 @@ impl Evaluation {
             back_to: back_to.next().map(Revision::new),
             former: &State::new(),
         }
-        .departures();
-        let is_observed = |it: &str| is_prototype(cfg, it) && resource::is_observed(cfg, it);
-        let old = old.iter().filter(|it| undo.is_some() || !is_observed(it.0)).map(|it| it.1);
-        let ours: BTreeSet<&str> =
-            old.chain([&self.departures]).flat_map(resource::prefixes).collect();
-        all.filtered(|path| resource::split(path.as_str()).is_some_and(|it| ours.contains(it.0)))
+        .departures()
     }
 
     /// Lists the prototypes without outcomes, and all that must wait for them: their instances,

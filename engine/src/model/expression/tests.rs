@@ -89,6 +89,32 @@ fn an_undo_restores_the_instances_that_it_takes_away_and_no_later_ones() {
 }
 
 #[test]
+fn a_later_write_takes_from_an_undo_only_the_prototypes_that_it_may_change() {
+    let with = |path: &str, value: &str| {
+        let mut cfg = cfg();
+        cfg.put("/f/all/forEach", Some("vars.sites".into()));
+        cfg.put(path, Some(value.into()));
+        cfg
+    };
+    let (mark, old) = (Value::from_iter(["@7".into()]), with("/vars/alias", "{{ hidden }}"));
+    for (path, restored) in [
+        ("/f/other/state", &["f/all--b"][..]),
+        ("/vars/motd", &["f/all--b"]),
+        ("/vars/sites", &[]),
+        ("/vars/hidden", &[]),
+        ("/f/all/when", &[]),
+    ] {
+        let (mut node, mut new, mut undone) = (Node::default(), old.clone(), cfg());
+        new.put(path, Some("x".into()));
+        node.get(&cfg(), Ok(&["a", "b"]));
+        undone.put(UNDO, Some(undo::after_write(&mark, &old, [&old, &new])));
+        let later = node.get(&undone, Ok(&["a"]));
+        assert_eq!(names(&later, resource::is_leaving), ["f/all--b"], "{path}");
+        assert_eq!(names(&later, resource::is_restored), restored, "{path}");
+    }
+}
+
+#[test]
 fn the_order_holds_past_a_prototype_without_instances() {
     let mut cfg = cfg();
     cfg.put("/p/first/state", Some("RUN".into()));

@@ -65,6 +65,21 @@ fn earlier_labels(profiles: &Profiles, enforced: &Object, node: &Object) -> Vec<
     batch::earlier_labels(&batch::with_earlier(enforced.labels.clone(), listed), &node.labels)
 }
 
+/// Leaves out of a pending undo of instances what a write to the node's profiles may change.
+fn narrow_undo(
+    profiles: &Profiles,
+    schema: &Schema,
+    (node, cfg): (&Object, &State),
+    departures: &mut State,
+) {
+    let Some(mark) = departures.get(expression::UNDO) else { return };
+    let [old, new] = [&node.cfg, cfg].map(|it| profiles.merged(&layers_of(it)).state.clone());
+    let stored = profiles.effective(schema, &node.cfg, &node.labels);
+    let mark =
+        expression::undo::after_write(mark, stored.as_ref().unwrap_or(&node.cfg), [&old, &new]);
+    departures.put(expression::UNDO, Some(mark));
+}
+
 impl Store {
     /// The departures of a node without its tombstones and marks, unless that is all it has.
     pub(crate) fn scheduler_departures(&self, node: &Object) -> Option<State> {
@@ -202,9 +217,8 @@ impl<'a> Departures<'a> {
             former: &self.former(&key.1),
         };
         let mut values = transition.departures();
-        // The node could not tell a later change of its profiles from the undo.
         if !self.is_undo && node.cfg.get(inherit::PROFILES) != cfg.get(inherit::PROFILES) {
-            values.put(expression::UNDO, None);
+            narrow_undo(profiles, schema, (node, cfg), &mut values);
         }
         values
             .put_all(&batch::departures(&inherited, || profiles.merged(&key.0[2].0).state.clone()));

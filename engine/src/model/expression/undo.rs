@@ -1,0 +1,33 @@
+//! Which instances an undo is about. A node that gets an undo together with a later write cannot
+//! tell their effects apart, so its [mark](super::UNDO) lists the prototypes that the later write
+//! may have changed. The instances of those leave as after any other write.
+
+use std::collections::BTreeSet;
+
+use super::prototypes;
+use crate::model::{state::State, value::Value};
+
+const VARS: &str = "/vars/";
+
+/// The mark after a write that changes a node's profiles from `old` to `new`. `cfg` is its
+/// effective Cfg before that write.
+pub(crate) fn after_write(mark: &Value, cfg: &State, [old, new]: [&State; 2]) -> Value {
+    let vars = old.starting_with(VARS).chain(new.starting_with(VARS)).map(|it| it.0);
+    let vars = vars.filter(|it| old.get(it.as_str()) != new.get(it.as_str()));
+    let changed: BTreeSet<&str> = vars.filter_map(|it| it.segments().nth(1)).collect();
+    let mentions = |prefix: &str| {
+        let mut texts = cfg.starting_with(prefix).map(|it| it.1.to_string());
+        !changed.is_empty() && texts.any(|text| changed.iter().any(|it| text.contains(it)))
+    };
+    // A variable may be defined by another.
+    let is_indirect = mentions(VARS);
+    let excluded = prototypes(cfg).filter(|it| {
+        !excludes(mark, it) && (is_indirect || mentions(it) || !old.below(it).eq(new.below(it)))
+    });
+    mark.texts().chain(excluded).map(Value::from).collect()
+}
+
+/// Whether the instances of a prototype are not part of an undo.
+pub(super) fn excludes(mark: &Value, prototype: &str) -> bool {
+    mark.texts().any(|it| it == prototype)
+}
