@@ -144,8 +144,11 @@ impl Resource {
         Some(&self.machine.as_ref()?.flight()?.attempt)
     }
 
+    /// Its Cfg has changed, so a step that is needed again has not failed to last.
     fn outdate_attempt(&mut self) {
-        if let Some(Phase::InFlight(flight)) = self.machine.as_mut().map(|it| &mut it.phase) {
+        let Some(machine) = &mut self.machine else { return };
+        machine.counts.forget_successes(Millis::NEVER);
+        if let Phase::InFlight(flight) = &mut machine.phase {
             flight.is_outdated = true;
         }
     }
