@@ -431,6 +431,26 @@ rolled_back_only_once() {
   returns 640 second
 }
 
+# The file at the earlier path is already as declared.
+moved_back() {
+  local before
+  kraken label n1 role=web
+  echo original >conf
+  settles "files: {f: {path: $PWD/conf, content: ours}}"
+  before=$(revision)
+  settles "files: {f: {path: $PWD/typo, content: later}}"
+  says 'typo is removed' kraken rollback "$before" --all --plan
+  kraken rollback "$before" --all
+  converged n1
+  [[ ! -e typo && $(<conf) = ours ]]
+  # A second name of a created file is no move.
+  ln -s . link
+  settles "files: {g: {path: $PWD/made, content: ours}}"
+  before=$(stat -c %i made)
+  settles "files: {g: {path: $PWD/link/made, content: ours}}"
+  [[ $(stat -c %i made) = "$before" ]]
+}
+
 # What a resource's predecessor brings is seen before the later ones go on.
 rechecked_successors() {
   kraken label n1 role=web

@@ -200,7 +200,8 @@ impl Folder {
     }
 
     fn compare(&self, name: &Name, wanted: Wanted, records: bool) -> Observation {
-        let record = self.record(name).filter(|record| record.written.at == wanted.at);
+        let mut record = self.record(name);
+        let moved = record.take_if(|record| record.written.at != wanted.at);
         let found = match look_for(&wanted, record.as_ref().map(|it| &it.written)) {
             Ok(found) => found,
             Err(error) => Found::Other(format!("unreadable: {error}")),
@@ -211,7 +212,11 @@ impl Folder {
             return observation;
         };
         let is_as_wanted = observation.spec.as_ref() == Some(&wanted.spec);
-        if record.as_ref().is_some_and(|record| record.unfinished) && !is_as_wanted {
+        let is_interrupted = record.as_ref().is_some_and(|it| it.unfinished) && !is_as_wanted;
+        // Only a step removes the file at the previous path.
+        let is_moving =
+            records && is_as_wanted && moved.is_some_and(|it| it.is_left_for(&wanted.at));
+        if is_interrupted || is_moving {
             return Observation::unfinished(observation.at);
         }
         if records && observation.state == Some(Seen::Present) {

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::MetadataExt as _,
     path::Path,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -179,6 +180,13 @@ impl Record {
             let route = it.location.clone().unwrap_or_else(|| Location::of(at)).route(at)?;
             (!it.is_displaced(&route.path) && it.is_intact(&route.path)).then_some(route)
         })
+    }
+
+    /// Whether a move to `path` leaves such a file behind. `path` may be another name of it.
+    pub(super) fn is_left_for(&self, path: &Path) -> bool {
+        let inode = |path: &Path| fs::symlink_metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let left: Vec<_> = self.removable().map(|it| inode(&it.path)).collect();
+        !self.is_unmanaged && !left.is_empty() && !left.contains(&inode(path))
     }
 
     /// Removes those files. A directory stays unless it is empty.
