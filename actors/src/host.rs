@@ -162,6 +162,7 @@ impl ModuleHost {
     fn step(&mut self, context: &mut Context<Self>) {
         let now = self.now();
         if !self.stopping {
+            self.keep_stopped(context);
             for name in self.names(|slot| !slot.is_draining && slot.supervision.is_due(now)) {
                 self.start_module(&name, context);
             }

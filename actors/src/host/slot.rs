@@ -41,6 +41,8 @@ pub(crate) struct Slot {
     pub(crate) ends: Ends,
     /// It is about to be replaced: it takes no attempts, and is not started again.
     pub(crate) is_draining: bool,
+    /// Whether the host has yet to check that Cfg lets it run.
+    pub(crate) is_new: bool,
     /// The prefix of its resources, such as `/users/`, if it observes nothing else.
     resources: Option<String>,
     authority: Arc<Authority>,
@@ -91,6 +93,7 @@ impl Slot {
             running: None,
             ends: Ends::default(),
             is_draining: false,
+            is_new: true,
             factory: factory.clone(),
             authority,
             kit,

@@ -88,6 +88,22 @@ impl ModuleHost {
         self.step(context);
     }
 
+    /// Stops the new modules that Cfg keeps stopped, before they can take a step.
+    pub(super) fn keep_stopped(&mut self, context: &mut Context<Self>) {
+        let new = self.names(|slot| slot.is_new);
+        let node = new.first().and_then(|_| self.shared.objects().view_of_node(&self.options.node));
+        let Some(node) = node else { return };
+        for module in new {
+            let Some(slot) = self.slots.get_mut(&module) else { continue };
+            slot.is_new = false;
+            let is_stopped = node.cfg.text(&format!("/modules/{module}/state")) == Some("STOP");
+            if is_stopped && module.as_str() != HOST_MODULE {
+                slot.supervision.stop();
+                self.end_module(&module, Some(Stopping::Module), Then::Stop, context);
+            }
+        }
+    }
+
     /// Ends the attempts whose modules are where they were to come.
     pub(super) fn end_switches(&mut self) {
         let slots = &self.slots;
