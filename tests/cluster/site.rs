@@ -53,6 +53,16 @@ async fn sources_become_blobs_when_a_site_outgrows_a_write() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_of_instances_outlasts_later_writes_to_other_profiles() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "late_rollback_of_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_has_not_converged_while_the_module_of_a_path_has_failed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "failed_module_of_a_path").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn variables_hold_any_yaml() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "any_variables").await
 }

@@ -61,7 +61,9 @@ pub fn who_must_act(
     if of_expression.is_some_and(|it| it.phase == PhaseName::Stuck && it.last_error.is_some()) {
         return "an operator: correct the expression or its variables".to_owned();
     }
-    if let Some(module) = failed_module(subject.dsc, subject.catalog).filter(|_| is_there) {
+    if let Some(module) =
+        failed_module(subject.object, subject.dsc, subject.catalog).filter(|_| is_there)
+    {
         return format!("an operator: repair the module {module}; the agent's log has the cause");
     }
     if is_there && of_expression.is_none() {

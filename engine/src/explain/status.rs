@@ -7,7 +7,8 @@ use crate::{
     model::{
         dsc::Dsc,
         inherit,
-        mutation::Lane,
+        manifest::Manifest,
+        mutation::{Context, Lane},
         object::{HOST_PATH, Object},
         path::Path,
         program,
@@ -29,7 +30,7 @@ const PLAUSIBLE_FROM: Millis = Millis::new(1_577_836_800_000);
 /// value that it rests on is not as asked here.
 pub fn status(object: &Object, dsc: &Dsc, catalog: &Catalog, now: Moment) -> Option<Status> {
     let told = with_clock_note(Status::told(object, dsc, now)?, object, now);
-    let told = with_module_note(told, dsc, catalog);
+    let told = with_module_note(told, object, dsc, catalog);
     let is_claimed = told.is_converged_at(object.revision)
         && Status::of_lane(dsc, Lane::Quorum).is_some_and(|it| it.is_converged_at(object.revision));
     let kind = catalog.kind(&object.key.kind).filter(|_| is_claimed);
@@ -55,8 +56,8 @@ fn with_clock_note(status: Status, object: &Object, now: Moment) -> Status {
 }
 
 /// Names the modules that do not run on a converged node. One that is stopped is in its desired
-/// state. If one has failed, nobody knows whether its resources still are, so the node waits.
-fn with_module_note(status: Status, dsc: &Dsc, catalog: &Catalog) -> Status {
+/// state. If one has failed, nobody knows whether what it manages still is, so the node waits.
+fn with_module_note(status: Status, node: &Object, dsc: &Dsc, catalog: &Catalog) -> Status {
     if status.phase != PhaseName::Converged {
         return status;
     }
@@ -70,22 +71,35 @@ fn with_module_note(status: Status, dsc: &Dsc, catalog: &Catalog) -> Status {
         ),
     };
     let status = with_note(status, note);
-    let Some(failed) = failed_module(dsc, catalog) else {
+    let Some(failed) = failed_module(node, dsc, catalog) else {
         return status;
     };
     let waits_for = Some(format!("the module {failed}, which has failed, to run again"));
     Status { phase: PhaseName::Waiting, waits_for, ..status }
 }
 
-/// A module that has failed after it has reported a resource.
-pub(super) fn failed_module<'a>(dsc: &'a Dsc, catalog: &Catalog) -> Option<&'a str> {
+/// A module that has failed after it has reported a resource, or a value that it enforces.
+pub(super) fn failed_module<'a>(node: &Object, dsc: &'a Dsc, catalog: &Catalog) -> Option<&'a str> {
+    let is_reported = |prefix: &str| dsc.section(prefix).any(|it| it.1.value.is_some());
+    let is_enforced = |pattern: &String| {
+        let prefix = pattern.split('*').next().unwrap_or_default();
+        // The goal of a node with profiles cannot be derived from its own Cfg.
+        let is_declared = node.cfg.starting_with(prefix).next().is_some()
+            || resource::exists(&node.cfg, inherit::PREFIX);
+        is_declared && (dsc.value(prefix).is_some() || prefix.ends_with('/') && is_reported(prefix))
+    };
+    let manages = |manifest: &Manifest| match ResourceType::of_manifest(manifest) {
+        Some(of) => is_reported(&format!("/{}/", of.name)),
+        None => {
+            let own = manifest.mutations.iter().filter(|it| it.context == Context::Itself);
+            own.flat_map(|it| it.changes.keys()).any(is_enforced)
+        }
+    };
     program::halted(dsc).find(|module| {
         let state = dsc.value(&format!("/modules/{module}/state"));
         let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == *module);
         state.is_some_and(|it| it.as_str() == Some("ERROR"))
-            && manifest().and_then(ResourceType::of_manifest).is_some_and(|of| {
-                dsc.section(&format!("/{}/", of.name)).any(|it| it.1.value.is_some())
-            })
+            && manifest().is_some_and(|it| manages(it))
     })
 }
 

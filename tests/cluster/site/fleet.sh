@@ -542,6 +542,7 @@ restarted_with_stopped_module() {
   soon says 'module service' kraken why n1
   exits 3 'n1: ' kraken wait n1 --timeout 3s
   soon says 'kraken_objects_failing 1' kraken_metrics
+  [[ $(kraken events n1 --type stepDone) != *service/Look* ]]
   kraken set n1 modules/service/state=RUN
   converged n1
 }
@@ -560,6 +561,23 @@ failed_module() {
   soon says 'kraken_objects_failing 1' kraken_metrics
   rm broken
   PATIENCE=150 converged n1
+}
+
+failed_module_of_a_path() {
+  kraken module new room --lang python
+  sed -i "s|^module = Module()|if __import__('os').path.exists('$PWD/broken'): raise SystemExit(1)\n&|
+    \$i __import__('threading').Thread(target=lambda: [open('$PWD/die').read(), __import__('os')._exit(1)], daemon=True).start()" room/main.py
+  sed -i 's|^  limits:.*|  on: room=1|' room/module.yaml
+  mkfifo die
+  echo 15 >sensor
+  kraken module add room
+  kraken label n1 room=1
+  kraken set n1 modules/room/config/{sensor="$PWD/sensor",heater="$PWD/heater"} room=COLD
+  converged n1
+  touch broken
+  : >die
+  soon says 'room, which has failed' kraken why n1
+  exits 3 'room, which has failed' kraken wait n1 --timeout 1s
 }
 
 source "$(dirname "$0")/edits.sh"
