@@ -63,6 +63,11 @@ async fn a_node_has_not_converged_while_the_module_of_a_path_has_failed() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_undo_of_a_reverted_rollback_of_instances_ends_the_rollout() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "undone_rollback_of_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn variables_hold_any_yaml() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "any_variables").await
 }

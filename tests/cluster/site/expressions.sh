@@ -14,6 +14,8 @@ sites() {
       args: [-c, 'echo >>$PWD/{{ node.name }}.starts; exec sleep 600']}}"
 }
 
+resumes_until() { kraken rollout resume || true; "$@"; }
+
 # n2 gets a rollback together with later writes.
 late_rollback_of_instances() {
   local before node
@@ -32,9 +34,31 @@ late_rollback_of_instances() {
   other one
   other two
   grep a=bad n2.conf
-  resumed() { kraken rollout resume || true; grep two n2.other; }
-  soon resumed
+  soon resumes_until grep two n2.other
   for node in n1 n2; do soon grep a=0 $node.conf; done
+}
+
+# The undo of a reverted rollback leaves only a mark for the waiting node.
+undone_rollback_of_instances() {
+  local without with
+  kraken label 'n[1-2]' role=web
+  echo a=0 | tee n1.conf >n2.conf
+  kraken apply -f - <<<"{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 1s,
+    onFailure: revert, check: [test, '!', -e, $PWD/fail]}}"
+  without=$(revision)
+  evaluated 'expressions: true' "lines: {a: {path: '$PWD/{{ node.name }}.conf', match: ^a=, line: a=1}}"
+  kraken rollout status --wait
+  with=$(revision)
+  kraken rollback "$without" --all
+  kraken rollout status --wait
+  touch fail
+  kraken rollback "$with" --all
+  soon says 'Stopped*reverted' kraken rollout status
+  rm fail
+  kraken rollout undo
+  kraken rollout status --wait
+  converged 'n[1-2]'
+  [[ $(cat n1.conf n2.conf) = $'a=0\na=0' ]]
 }
 
 any_variables() {
