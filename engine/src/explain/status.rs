@@ -88,18 +88,17 @@ pub(super) fn failed_module<'a>(node: &Object, dsc: &'a Dsc, catalog: &Catalog) 
             || resource::exists(&node.cfg, inherit::PREFIX);
         is_declared && (dsc.value(prefix).is_some() || prefix.ends_with('/') && is_reported(prefix))
     };
-    let manages = |manifest: &Manifest| match ResourceType::of_manifest(manifest) {
-        Some(of) => is_reported(&format!("/{}/", of.name)),
-        None => {
-            let own = manifest.mutations.iter().filter(|it| it.context == Context::Itself);
-            own.flat_map(|it| it.changes.keys()).any(is_enforced)
+    let manages = |manifest: &Manifest| {
+        if let Some(of) = ResourceType::of_manifest(manifest) {
+            return is_reported(&format!("/{}/", of.name));
         }
+        let own = manifest.mutations.iter().filter(|it| it.context == Context::Itself);
+        own.flat_map(|it| it.changes.keys()).any(is_enforced)
     };
     program::halted(dsc).find(|module| {
         let state = dsc.value(&format!("/modules/{module}/state"));
         let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == *module);
-        state.is_some_and(|it| it.as_str() == Some("ERROR"))
-            && manifest().is_some_and(|it| manages(it))
+        state.is_some_and(|it| it.as_str() == Some("ERROR")) && manifest().is_some_and(&manages)
     })
 }
 

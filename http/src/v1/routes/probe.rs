@@ -27,11 +27,11 @@ use super::{Handlers, shell::chosen};
 use crate::{problem::Problem, request::call::Call, wire::reply::json};
 
 /// How many nodes are asked at a time.
-const ASKED_AT_ONCE: usize = 256;
+const PROBED_AT_ONCE: usize = 256;
 /// How long one node is waited for.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const NODE_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long all of them are waited for.
-const ANSWERS_TIMEOUT: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("probe", probe);
@@ -73,14 +73,14 @@ fn needs_agent(dsc: &Dsc) -> bool {
 }
 
 async fn ask(shell: &Shell, nodes: Vec<Arc<Object>>) -> Vec<(Arc<Object>, ShellReply)> {
-    let deadline = Instant::now() + ANSWERS_TIMEOUT;
+    let deadline = Instant::now() + PROBE_TIMEOUT;
     let ask = |node: Arc<Object>| {
         let shell = shell.clone();
         async move {
-            let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
+            let deadline = deadline.min(Instant::now() + NODE_PROBE_TIMEOUT);
             let reply = timeout_at(deadline, shell.ask(&node.key.name, ShellRequest::Status)).await;
             (node, reply.unwrap_or(ShellReply::Lost))
         }
     };
-    stream::iter(nodes).map(ask).buffer_unordered(ASKED_AT_ONCE).collect().await
+    stream::iter(nodes).map(ask).buffer_unordered(PROBED_AT_ONCE).collect().await
 }
