@@ -42,6 +42,11 @@ async fn a_finished_rollback_leaves_later_writes_alone_while_another_resource_fa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_rollback_leaves_a_file_that_is_observed_again() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rolled_back_to_observing").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_removes_a_file_that_was_created_at_a_mistyped_path() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "moved_back").await
 }

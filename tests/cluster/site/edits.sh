@@ -431,6 +431,31 @@ rolled_back_only_once() {
   returns 640 second
 }
 
+# A rollback into observe mode is not taken further by one of an unrelated write.
+rolled_back_to_observing() {
+  local before f="path: $PWD/conf"
+  kraken label n1 role=web
+  profile failing role=web "execs: {never: {check: ['false'], apply: ['false']}}"
+  echo original >conf
+  declares "files: {f: {$f, content: one}}"
+  soon grep one conf
+  kraken set profile/edits mode=observe
+  soon is_at_rest
+  before=$(revision)
+  kraken set profile/edits mode- node/files/f/content=two
+  soon grep two conf
+  kraken rollback "$before" --all
+  soon grep one conf
+  soon is_at_rest
+  before=$(revision)
+  profile other role=web "files: {g: {path: $PWD/other, content: x}}"
+  soon test -e other
+  kraken rollback "$before" --all
+  soon test ! -e other
+  soon is_at_rest
+  grep one conf
+}
+
 # The file at the earlier path is already as declared.
 moved_back() {
   local before

@@ -404,7 +404,9 @@ impl Transition<'_> {
         match (pending, self.back_to) {
             (None, _) => self.mark(observed.into_iter().collect()),
             (Some(mark), None) => mark.clone(),
-            (Some(mark), Some(_)) => self.mark_over(BTreeSet::new(), mark.texts()),
+            (Some(mark), Some(_)) => {
+                self.mark_over(mark.texts().filter(|it| *it == OBSERVED).collect(), mark.texts())
+            }
         }
     }
 
