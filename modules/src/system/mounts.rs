@@ -110,14 +110,9 @@ async fn consequence(point: &Instance, path: &str, mount: Option<&Mount>) -> Opt
     has_files.await.ok()?.then(|| format!("{text} {path}"))
 }
 
-/// Whether an undo takes a mount back. A file system in memory is then Kraken's own.
-fn is_undone(point: &Instance) -> bool {
-    resource::undo_mark(&point.node.cfg, point.prefix()).is_some()
-}
-
 /// Says so if unmounting would uncover another file system, which the next attempt would take too.
 fn stacked(point: &Instance, mount: Option<&Mount>) -> Option<String> {
-    let top = mount.filter(|_| !point.is_present && !is_undone(point))?;
+    let top = mount.filter(|_| !point.is_present && !point.is_undone)?;
     let all = mounts::current().ok()?;
     let lower = all
         .iter()
@@ -333,7 +328,8 @@ impl MountPoints {
         let path = &*mount_point(point).await?;
         let is_in_memory = matches!(&*current.fs_type, "tmpfs" | "ramfs")
             && !listed.is_some_and(|it| options::is_bind(&it.options))
-            && !is_undone(point);
+            // In an undo, a file system in memory is Kraken's own.
+            && !point.is_undone;
         let old = match listed {
             Some(old) if !is_in_memory && self.is_same(path, current, old).await? => Some(old),
             _ => None,
@@ -419,7 +415,7 @@ impl Resource for MountPoints {
             drift.extend(self.stopped(path).drift(point).await?);
             if !self.is_same(path, mount, &wanted).await? {
                 drift.push(format!("{} is mounted there", mount.source));
-                let is_lost = is_undone(point) && mount.fs_type == "tmpfs" && mount.root == "/";
+                let is_lost = point.is_undone && mount.fs_type == "tmpfs" && mount.root == "/";
                 remark = is_lost.then(|| format!("unmounting destroys the files in {path}"));
             } else if listed.is_none() {
                 let options = if options::is_bind(&wanted.options) {

@@ -33,6 +33,8 @@ pub struct Instance<S = Values> {
     pub refreshes: BTreeMap<Refresh, String>,
     /// The settings that it has had since it was declared, and that a write has removed.
     pub unset: Vec<String>,
+    /// Whether an undo is taking it, or some of its settings, back.
+    pub is_undone: bool,
     /// The node, with its other resources.
     pub node: Arc<ObjectView>,
     pub(super) values: Values,
@@ -57,6 +59,7 @@ impl<S: Serialize + DeserializeOwned + Default> Instance<S> {
             is_polled: false,
             refreshes: BTreeMap::new(),
             unset: Vec::new(),
+            is_undone: resource::undo_mark(cfg, &prefix).is_some(),
             node: node.clone(),
             values: Values::new(),
             prefix,
@@ -105,6 +108,7 @@ impl Instance {
             is_polled: it.is_polled,
             refreshes: it.refreshes,
             unset: it.unset,
+            is_undone: it.is_undone,
             node: it.node,
             values: it.values,
             prefix: it.prefix,

@@ -293,6 +293,7 @@ impl Core {
             }
         }
         let undone = self.ledger.outstanding((&node.cfg, prefix));
+        instance.is_undone &= !undone.is_empty() || resource::is_leaving(&node.cfg, prefix);
         instance.unset = self.ledger.keys(&instance.identity);
         instance
             .unset
