@@ -15,7 +15,6 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub(crate) use self::identity::conflicts;
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
     departure::{Transition, add_outlines, irreversible, outlines},
@@ -23,6 +22,7 @@ pub use self::{
     mark::{RETURNED, latest_undo, outstanding, written_at},
     order::{Followers, Order, Wait, followers, handovers, order, successors},
 };
+pub(crate) use self::{identity::conflicts, mark::undos_after};
 use crate::model::{
     blob::BLOB,
     expression::is_prototype,

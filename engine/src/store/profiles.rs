@@ -231,10 +231,12 @@ impl Store {
         self.departing(index, [enforced, enforced], cfg, is_undo)
     }
 
-    /// The Cfg of a node that is reverted to `previous`, for a retry. It keeps its undo marks, and
-    /// new ones get another revision than those of the revert.
+    /// The Cfg of a node that is reverted to `previous`, for a retry. It keeps the undo marks that
+    /// it has got since, and new ones get another revision than those of the revert.
     pub(super) fn for_retry(&mut self, previous: &Object, node: &Object) -> State {
-        self.departing(node.revision, [previous, node], &node.cfg, false)
+        let mut cfg = self.departing(node.revision, [previous, node], &node.cfg, false);
+        self.drop_undos(&mut cfg, previous.revision);
+        cfg
     }
 
     /// `cfg` with the departures from `enforced`, and with those that `node` has yet to finish.

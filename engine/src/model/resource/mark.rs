@@ -36,6 +36,12 @@ pub fn outstanding(mark: &Value, done: Option<Revision>) -> Vec<&str> {
     mark.texts().take_while(|it| done.is_none() || heading(it) != done).collect()
 }
 
+/// A mark without the undos up to `revision`; `None` if it has no others.
+pub(crate) fn undos_after(mark: &Value, revision: Revision) -> Option<Value> {
+    let later = mark.texts().take_while(|it| heading(it).is_none_or(|it| it > revision));
+    Some(later.map(Value::from).collect()).filter(|it| written_at(it).is_some())
+}
+
 /// The mark of the write `revision`, followed by the sections of an `earlier` mark.
 pub(super) fn stack<'a>(
     (revision, back_to): (Revision, Option<Revision>),
@@ -80,6 +86,12 @@ mod tests {
             let write = (Revision::new(revision), back_to.map(Revision::new));
             assert_eq!(stack(write, ["mode"].into(), earlier.texts()), mark(expected));
         }
+    }
+
+    #[test]
+    fn a_retry_repeats_only_the_undos_that_were_reverted() {
+        let after = |revision| undos_after(&mark("@9 a @5 b"), Revision::new(revision));
+        assert_eq!([4, 5, 9].map(after), [Some(mark("@9 a @5 b")), Some(mark("@9 a")), None]);
     }
 
     #[test]

@@ -100,6 +100,22 @@ impl Store {
         })
     }
 
+    /// Takes from the departures of `cfg` the undos up to `revision`, except those of tombstones.
+    pub(super) fn drop_undos(&mut self, cfg: &mut State, revision: Revision) {
+        let listed = self.profiles.listed(cfg.get(inherit::DEPARTURES));
+        let Some(all) = listed.first().map(|it| &it.values) else { return };
+        let mut kept = all.clone();
+        for (path, mark) in all.iter() {
+            let prefix = path.as_str().strip_suffix(resource::UNDONE);
+            if prefix.is_some_and(|it| !resource::is_leaving(all, it))
+                || path.as_str() == expression::UNDO
+            {
+                kept.put(path.as_str(), resource::undos_after(mark, revision));
+            }
+        }
+        cfg.put(inherit::DEPARTURES, store(&mut self.profiles, kept));
+    }
+
     /// Gives its [scheduler's departures](Self::scheduler_departures) to a cleaned Cfg.
     pub(in crate::store) fn keep_scheduler(&mut self, node: Uid, cleaned: &mut State) {
         let kept = self.objects.get(&node).and_then(|it| self.scheduler_departures(it));
