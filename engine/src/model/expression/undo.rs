@@ -15,14 +15,15 @@ pub(crate) fn after_write(mark: &Value, cfg: &State, [old, new]: [&State; 2]) ->
     let vars = old.starting_with(VARS).chain(new.starting_with(VARS)).map(|it| it.0);
     let vars = vars.filter(|it| old.get(it.as_str()) != new.get(it.as_str()));
     let changed: BTreeSet<&str> = vars.filter_map(|it| it.segments().nth(1)).collect();
-    let mentions = |prefix: &str| {
-        let mut texts = cfg.starting_with(prefix).map(|it| it.1.to_string());
-        !changed.is_empty() && texts.any(|text| changed.iter().any(|it| text.contains(it)))
+    let mentions = |state: &State, prefix: &str| {
+        let mut texts = state.starting_with(prefix).map(|it| it.1.to_string());
+        texts.any(|text| changed.iter().chain(&["node.cfg"]).any(|it| text.contains(it)))
     };
     // A variable may be defined by another.
-    let is_indirect = mentions(VARS);
+    let is_indirect = mentions(old, VARS);
     let excluded = prototypes(cfg).filter(|it| {
-        !excludes(mark, it) && (is_indirect || mentions(it) || !old.below(it).eq(new.below(it)))
+        !excludes(mark, it)
+            && (is_indirect || mentions(cfg, it) || !old.below(it).eq(new.below(it)))
     });
     mark.texts().chain(excluded).map(Value::from).collect()
 }
