@@ -462,12 +462,13 @@ moved_back() {
   kraken label n1 role=web
   echo original >conf
   settles "files: {f: {path: $PWD/conf, content: ours}}"
+  ln conf second
   before=$(revision)
   settles "files: {f: {path: $PWD/typo, content: later}}"
   says 'typo is removed' kraken rollback "$before" --all --plan
   kraken rollback "$before" --all
   converged n1
-  [[ ! -e typo && $(<conf) = ours ]]
+  [[ ! -e typo && $(<conf) = ours && conf -ef second ]]
   # A second name of a created file is no move.
   ln -s . link
   settles "files: {g: {path: $PWD/made, content: ours}}"

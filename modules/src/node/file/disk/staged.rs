@@ -12,7 +12,7 @@ use kraken_engine::model::{id::Name, state::State};
 use kraken_os::atomic_file::{Fresh, Temporary};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Error, Folder, Origin, Record, attributes, has_content, record};
+use super::{Error, Folder, Origin, Record, attributes, has_content, is_unchanged, record};
 use crate::node::file::{
     attributes::Access,
     parents,
@@ -43,7 +43,7 @@ pub(in crate::node::file) struct Staged {
 impl Staged {
     /// Whether the content is left as it is.
     pub(in crate::node::file) fn keeps_content(&self) -> bool {
-        self.wanted.keeps_content
+        self.wanted.keeps_content || matches!(self.file, Ok(None))
     }
 
     /// The new file.
@@ -72,6 +72,12 @@ impl Folder {
             if observation.spec.as_ref() == Some(&wanted.spec) {
                 return Ok(None);
             }
+            let moved =
+                self.record(name).filter(|it| it.written.at != path && is_unchanged(&wanted));
+            if moved.is_some() {
+                let moved = moved.filter(|_| !keeps_previous(name, cfg));
+                return self.adopt(name, wanted, moved, syncs).map(Some);
+            }
         }
         let failed = |what, source| Error::Io { what, path: path.clone(), source };
         if let Some(found) = &existing
@@ -92,8 +98,32 @@ impl Folder {
             (existing.is_some() && !is_in_place).then(|| cfg.section(&format!("/files/{name}/")));
         let origin = if existing.is_some() { Origin::Adopted } else { Origin::Created };
         let mut staged = Staged { replaces, ..self.prepare(name, wanted, origin, syncs)? };
-        staged.moved.take_if(|_| cfg.text(&format!("/files/{name}/onLeave")) == Some("KEEP"));
+        staged.moved.take_if(|_| keeps_previous(name, cfg));
         Ok(Some(staged))
+    }
+
+    /// Stages only the record of a file that has moved to a path where it is already as desired.
+    fn adopt(
+        &self,
+        name: &Name,
+        wanted: Wanted,
+        moved: Option<Record>,
+        syncs: bool,
+    ) -> Result<Staged, Error> {
+        let next = Record::after(None, wanted.clone(), Origin::Adopted, false);
+        let (path, bytes) = (self.record_path(name), serde_json::to_vec(&next).unwrap_or_default());
+        let record = Fresh::beside(&path, &bytes).and_then(|it| it.close(syncs));
+        Ok(Staged {
+            name: name.clone(),
+            wanted,
+            moved,
+            next,
+            replaces: None,
+            file: Ok(None),
+            record: Some(record.map_err(|source| Error::Io { what: "write", path, source })?),
+            changes_content: false,
+            device: None,
+        })
     }
 
     /// Whether this module's own file must make way for a folder, or its folder for a file. Fails
@@ -196,6 +226,10 @@ impl Folder {
         }
         Ok(moved)
     }
+}
+
+fn keeps_previous(name: &Name, cfg: &State) -> bool {
+    cfg.text(&format!("/files/{name}/onLeave")) == Some("KEEP")
 }
 
 /// Refuses a path that holds something which the desired file must not replace.
