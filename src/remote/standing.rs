@@ -70,11 +70,14 @@ impl Standing {
     }
 
     /// Counts as not done the nodes of these node sets, by reason.
-    pub(crate) fn doubt(&mut self, reasons: BTreeMap<String, String>) {
+    pub(crate) fn doubt(&mut self, reasons: &BTreeMap<String, String>) {
         for (reason, nodes) in reasons {
-            let names = nodeset::expand(&nodes).unwrap_or_default();
+            let names = nodeset::expand(nodes).unwrap_or_default();
             self.done = self.done.saturating_sub(names.len());
-            self.open.entry(reason).or_default().extend(names.iter().map(ToString::to_string));
+            self.open
+                .entry(reason.clone())
+                .or_default()
+                .extend(names.iter().map(ToString::to_string));
         }
     }
 

@@ -37,6 +37,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// How long nodes get to confirm their status, even if the timeout ends sooner.
 const PROBE_MAX: Duration = Duration::from_secs(3);
+/// The longest node set with which a probe is repeated, in bytes.
+const NAMES_BYTES_MAX: usize = 8 << 10;
 /// The fields that a poll needs. A node can have tens of thousands of paths.
 const FIELDS: &str = "status,frozen,labels,dsc/link";
 /// How long one look may take, where nothing is waited for.
@@ -115,13 +117,16 @@ async fn include_servers(client: &Client, clusters: &mut [ObjectView]) -> Result
 }
 
 /// The nodes whose agents do not confirm the status that the member has, as node sets by reason.
+/// After an `earlier` result it asks only those again, as one probe may not reach a whole fleet.
 async fn unconfirmed(
     client: &Client,
     nodes: &Objects,
+    earlier: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let listed = Objects::listed(Some(nodes));
-    let targets =
-        listed.names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
+    let rest = earlier.values().map(String::as_str).collect::<Vec<_>>().join(",");
+    let names = Some(rest).filter(|it| (1..=NAMES_BYTES_MAX).contains(&it.len())).or(listed.names);
+    let targets = names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
     match client.probe(&targets.unwrap_or(TargetsQuery::All)).await {
         // An older member cannot ask, and the next poll reports nodes that are gone.
         Err(error)
@@ -147,7 +152,7 @@ impl Args {
         let (mut progress, mut client) = (console.progress(), client.clone());
         let what = format!("{kind}s {}", self.r#for.done());
         let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
-        let (mut standing, mut has_probed) = (None::<Standing>, false);
+        let (mut standing, mut doubts) = (None::<Standing>, BTreeMap::new());
         while Instant::now() < deadline {
             let (begun, total) = (Instant::now(), standing.as_ref().map_or(0, |it| it.total));
             let now = timeout_at(deadline, self.look(&client, &kind, &nodes, total)).await;
@@ -161,17 +166,18 @@ impl Args {
                 return console.print(format!("{0} of {0} {what}", now.total));
             }
             if now.is_done() {
-                if !std::mem::replace(&mut has_probed, true) {
+                if doubts.is_empty() {
                     deadline = deadline.max(Instant::now() + PROBE_MAX);
                 }
-                let doubts = timeout_at(deadline, unconfirmed(&client, &nodes)).await;
-                let Some(doubts) = doubts.ok().transpose()? else { break };
+                let rest = timeout_at(deadline, unconfirmed(&client, &nodes, &doubts)).await;
+                let Some(rest) = rest.ok().transpose()? else { break };
+                doubts = rest;
                 // The status that the nodes have confirmed may be newer than this one.
                 if doubts.is_empty() {
                     is_confirmed = true;
                     continue;
                 }
-                now.doubt(doubts);
+                now.doubt(&doubts);
             }
             progress.detail(&what, now.done, now.total, &now.slowest(SystemTime::now()));
             if standing.replace(now).is_none() {
