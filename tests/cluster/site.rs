@@ -254,6 +254,11 @@ async fn a_rollback_that_was_reverted_restores_the_original_when_it_is_retried()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_from_which_a_node_has_returned_restores_when_it_is_retried() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "self_return_from_rollback").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_undo_keeps_later_writes_and_a_prune_keeps_its_guard() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "exact_undo").await
 }

@@ -213,18 +213,20 @@ fn cleaning(store: &Store) -> impl Iterator<Item = &Arc<Object>> {
 
 /// Ends the clean-up of the nodes that have converged. One that has lost its batch scheduler keeps
 /// those settings while it may have a disruptive step before it, or jobs. One that may still be
-/// reverted keeps its undo marks for a retry.
+/// reverted, or return by itself, keeps its undo marks for a retry.
 fn cleanups(facts: Facts<'_>) -> Advance {
     let (store, mut advance) = (facts.store, Advance::default());
     let revertible = LazyCell::new(|| {
         let staged = store.staging().changes().filter(|it| it.is_staged());
         staged.flat_map(StagedChange::revertible).map(|it| it.0).collect::<BTreeSet<_>>()
     });
+    let may_return =
+        |node: &Object| node.cfg.get(inherit::CONFIRM).is_some() || revertible.contains(&node.uid);
     for node in cleaning(store) {
         let Some(dsc) = facts.seen.get(&node.uid) else { continue };
         let is_done = |it: Option<Status>| it.is_some_and(|it| it.is_converged_at(node.revision));
         if !is_done(Status::of_lane(dsc, Lane::Itself))
-            || store.is_only_undoing(node) && revertible.contains(&node.uid)
+            || store.is_only_undoing(node) && may_return(node)
         {
             continue;
         }

@@ -564,6 +564,30 @@ self_return() {
   holds n1 key new
 }
 
+# The node converges on a rollback before it returns from it.
+self_return_from_rollback() {
+  local member before
+  member=$(pgrep -f "server --exit-with-parent --config $PWD/m1/")
+  kraken label n1 role=app
+  echo original | tee conf >other
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 10m, confirmWithin: 5s}}'
+  before=$(revision)
+  kraken apply --now -f - <<<"{kind: profile, name: app, cfg: {selector: role=app, expressions: true, node: {files: {
+    f: {path: $PWD/conf, content: ours}, g: {path: $PWD/other, content: ours, when: 'true'}}}}}"
+  converged n1
+  kraken rollout status --wait
+  kraken rollback "$before" --all
+  soon says Baking kraken rollout status
+  kill -STOP "$member"
+  soon grep ours conf
+  soon grep ours other
+  kill -CONT "$member"
+  soon says 'Stopped*returned to its previous state' kraken rollout status
+  kraken rollout retry
+  soon grep original conf
+  soon grep original other
+}
+
 # One operator mistypes a label while another edits the profile.
 crossed_writes() {
   staged 'canary: 1 pause, maxRemoved: 1'

@@ -164,8 +164,7 @@ impl Evaluation {
         (before, after): (&State, &State),
         (cfg, old): (&State, &BTreeMap<String, State>),
     ) -> State {
-        let followed = self.undo.as_ref().and_then(resource::written_at);
-        let undo = cfg.get(UNDO).filter(|it| resource::written_at(it) != followed);
+        let undo = cfg.get(UNDO).filter(|it| !self.undo.iter().any(|old| undo::is_same(old, it)));
         let mut all = self.transition(schema, (before, after), undo);
         let is_undone = |it: &str| undo.is_some_and(|mark| !undo::excludes(mark, it));
         let excluded = old.iter().filter(|it| undo.is_some() && !is_undone(it.0));

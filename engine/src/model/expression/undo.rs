@@ -28,6 +28,12 @@ pub(crate) fn after_write(mark: &Value, cfg: &State, [old, new]: [&State; 2]) ->
     mark.texts().chain(excluded).map(Value::from).collect()
 }
 
+/// Whether two marks are of one undo, whatever they exclude.
+pub(super) fn is_same(one: &Value, other: &Value) -> bool {
+    let [one, other] = [one, other].map(|it| it.texts().filter(|it| !it.starts_with('/')));
+    one.eq(other)
+}
+
 /// Whether the instances of a prototype are not part of an undo.
 pub(super) fn excludes(mark: &Value, prototype: &str) -> bool {
     mark.texts().any(|it| it == prototype)
