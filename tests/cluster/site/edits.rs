@@ -1,9 +1,10 @@
 //! The types that edit files, download, add repositories and run hooks. See `edits.sh`.
 
 use anyhow::Result;
-use kraken_testkit::cluster::Shape;
+use kraken_testkit::cluster::{Shape, TestCluster};
 
-use super::{on_a_fleet, on_machines};
+use super::{on_a_fleet, on_machines, scenario};
+use crate::KRAKEN;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parts_of_a_file_are_edited_and_an_undo_keeps_the_rest() -> Result<()> {
@@ -44,6 +45,17 @@ async fn a_finished_rollback_leaves_later_writes_alone_while_another_resource_fa
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_rollback_leaves_a_file_that_is_observed_again() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rolled_back_to_observing").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_missed_rollbacks_restores_files_whose_keys_have_changed() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    scenario(&cluster, "renamed_keys").await?;
+    cluster.kill9("n1")?;
+    scenario(&cluster, "missed_rollbacks").await?;
+    cluster.start_node("n1")?;
+    scenario(&cluster, "after_missed_rollbacks").await?;
+    cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]

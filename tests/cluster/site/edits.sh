@@ -431,6 +431,34 @@ rolled_back_only_once() {
   returns 640 second
 }
 
+# rekeyed PROFILE PATHS: applies a profile with expressions.
+rekeyed() { kraken apply -f - <<<"{kind: profile, name: $1, cfg: {selector: role=web, expressions: true, node: {$2}}}"; }
+both_keys() { rekeyed edits "files: {$1: {path: $PWD/conf, content: $1}, $1-new: {path: $PWD/new, content: $1},
+  $1-if: {path: $PWD/other, content: $1, when: 'true'}}"; }
+
+# The first of three parts. The agent is down during the second, which gives its files other keys.
+renamed_keys() {
+  kraken label n1 role=web
+  echo original | tee conf >other
+  revision >first
+  both_keys one
+  converged n1
+  revision >second
+  both_keys two
+  converged n1
+}
+
+missed_rollbacks() {
+  kraken rollback "$(<second)" --all
+  kraken rollback "$(<first)" --all
+  rekeyed later "files: {three: {path: $PWD/other, mode: '0640', when: 'true'}}"
+}
+
+after_missed_rollbacks() {
+  converged n1
+  [[ ! -e new && $(cat conf other) = $'original\noriginal' ]]
+}
+
 # A rollback into observe mode is not taken further by one of an unrelated write.
 rolled_back_to_observing() {
   local before f="path: $PWD/conf"

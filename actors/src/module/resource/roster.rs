@@ -52,6 +52,8 @@ pub struct Roster {
     pub absent: BTreeSet<String>,
     /// The keys of those that have yet to be removed or restored.
     pub pending: BTreeSet<String>,
+    /// The keys of the tombstones that are to be restored, by identity.
+    pub restored: BTreeMap<String, String>,
     /// By key: the write that has marked a resource that stays.
     pub(super) marked: BTreeMap<String, Revision>,
     /// By key: why a resource cannot be enforced beside another.
@@ -145,6 +147,9 @@ impl Roster {
             let prefix = format!("/{}/{name}/", of.name);
             if resource::is_leaving(cfg, &prefix) || resource::undo_mark(cfg, &prefix).is_some() {
                 roster.pending.insert(name.to_owned());
+            }
+            if resource::is_restored(cfg, &prefix) {
+                roster.restored.extend(claim(name).map(|it| (it.identity, it.name)));
             }
             if resource::is_observed(cfg, &prefix) {
                 roster.observed.extend(claim(name).map(|it| (it.identity, it.name)));

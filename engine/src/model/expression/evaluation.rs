@@ -176,8 +176,12 @@ impl Evaluation {
         }
         let is_observed = |it: &str| is_prototype(cfg, it) && resource::is_observed(cfg, it);
         let old = old.iter().filter(|it| is_undone(it.0) || !is_observed(it.0)).map(|it| it.1);
-        let ours: BTreeSet<&str> =
+        let mut ours: BTreeSet<&str> =
             old.chain([&self.departures]).flat_map(resource::prefixes).collect();
+        // A new resource has a mark only if it takes over the thing of one that an undo removes.
+        ours.extend(
+            resource::prefixes(&all).into_iter().filter(|it| !resource::exists(before, it)),
+        );
         all.filtered(|path| resource::split(path.as_str()).is_some_and(|it| ours.contains(it.0)))
     }
 

@@ -314,6 +314,9 @@ impl Entry {
             } else if roster.enforced.contains(&self.name) {
                 // Its resource now has another identity. An undo of that resource restores both.
                 it.latest.clear();
+            } else if let Some(name) = roster.restored.get(&self.identity) {
+                // The node has missed the write that gave the thing to that key.
+                next.name.clone_from(name);
             } else {
                 it.end();
             }

@@ -156,11 +156,9 @@ impl Folder {
         for name in gone.flat_map(Name::new).collect::<Vec<_>>() {
             let Some(record) = self.record(&name) else { continue };
             let identity = identity(&record.written.at);
-            let heir = roster
-                .claims
-                .get(&identity)
-                .filter(|_| !record.is_unmanaged)
-                .and_then(|it| Name::new(&it.name).ok());
+            let heir = roster.claims.get(&identity).map(|it| &it.name);
+            let heir = heir.or(roster.restored.get(&identity)).filter(|_| !record.is_unmanaged);
+            let heir = heir.and_then(|it| Name::new(it).ok());
             let heir = heir.filter(|it| self.record(it).is_none_or(|it| it.is_unmanaged));
             if heir.is_none_or(|it| {
                 fs::rename(self.record_path(&name), self.record_path(&it)).is_err()
