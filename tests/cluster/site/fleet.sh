@@ -529,11 +529,14 @@ unchecked_files() {
   [[ $(converged n1 2>&1) != *'not running'* ]]
 }
 
+looks() { kraken events n1 --type stepDone | grep -c service/Look || true; }
+
 stopped_service_module() {
   kraken set n1 files/f/{state=PRESENT,content=old,'notify=[services/s]'} services/s/{state=RUN,command=sleep,'args=["600"]'}
   converged n1
   kraken set n1 modules/service/state=STOP
   converged n1
+  looks >earlier
 }
 
 restarted_with_stopped_module() {
@@ -542,7 +545,7 @@ restarted_with_stopped_module() {
   soon says 'module service' kraken why n1
   exits 3 'n1: ' kraken wait n1 --timeout 3s
   soon says 'kraken_objects_failing 1' kraken_metrics
-  [[ $(kraken events n1 --type stepDone) != *service/Look* ]]
+  [[ $(looks) = "$(<earlier)" ]]
   kraken set n1 modules/service/state=RUN
   converged n1
 }
