@@ -64,7 +64,7 @@ async fn missing_group(user: &Instance, groups: &Table) -> Option<String> {
         // A new user brings the group of its name, and an undo may bring any back.
         let is_coming = declares(user, &format!("/userGroups/{group}/")) == Some(true)
             || group != user.name && declares(user, &format!("/users/{group}/")) == Some(true)
-            || user.is_undone;
+            || resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
         if !is_coming
             && !groups.contains_key(group)
             && group.parse::<u32>().is_err()

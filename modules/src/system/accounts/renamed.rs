@@ -88,7 +88,7 @@ pub(super) fn finish(keys: &Keys, user: &Instance) -> Result {
 pub(super) async fn check_creation(keys: &Keys, user: &Instance, was_removed: bool) -> Result {
     let users = table("/etc/passwd", 7)?;
     // `ABSENT` has taken the block by which the account is known.
-    let is_back = !was_removed && user.is_undone;
+    let is_back = !was_removed && resource::undo_mark(&user.node.cfg, user.prefix()).is_some();
     let heir = || keys.heir(&user.name, &users).filter(|_| is_back);
     let row = declared(keys, user, &users).await.or_else(heir);
     row.map_or(Ok(()), |it| refuse(&it[0]))

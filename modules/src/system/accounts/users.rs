@@ -135,7 +135,7 @@ impl Users {
             .drift(is_unfinished.then(|| "its creation was interrupted".to_owned()))
             .drift(shell.or(has_keys.then_some(&row[6])).and_then(missing_shell))
             .drift(is_shut_out.then(|| "its account has expired, so it cannot log in".to_owned()));
-        if user.is_undone
+        if resource::undo_mark(&user.node.cfg, user.prefix()).is_some()
             && let Some(group) = self.group_to_remove(user)?
         {
             let (name, id) = (&group[0], &group[2]);
