@@ -19,7 +19,7 @@ pub use self::{
     frames::{Frames, Trace},
     page::Page,
 };
-use crate::{job::Job, process::Sweep, tool, wait_until};
+use crate::{job::Job, lock::Lock, process::Sweep, tool, wait_until};
 
 /// What the browser is called, on one system or another.
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
@@ -49,6 +49,7 @@ pub struct Browser {
     _job: Job,
     _sweep: Sweep,
     _folder: TempDir,
+    _network: Lock,
 }
 
 impl Browser {
@@ -60,6 +61,8 @@ impl Browser {
     /// Starts it with nothing remembered.
     pub async fn start() -> Result<Self> {
         let program = Self::program().context("there is no chromium here")?;
+        // Chromium fails all open requests, on loopback too, when any local address changes.
+        let network = Lock::steady_network()?;
         let folder = tempfile::Builder::new().prefix("kraken-browser-").tempdir()?;
         let profile = folder.path().join("profile");
         let job = Job::new("browser", program, folder.path()).args(FLAGS);
@@ -73,7 +76,7 @@ impl Browser {
         });
         let address = address.await.with_context(|| job.tail())?;
         let wire = Wire::connect(&address).await?;
-        Ok(Self { wire, _job: job, _sweep: sweep, _folder: folder })
+        Ok(Self { wire, _job: job, _sweep: sweep, _folder: folder, _network: network })
     }
 
     /// Opens a page with nothing in it.

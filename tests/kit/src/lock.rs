@@ -46,6 +46,12 @@ impl Lock {
         Ok(Self { _file: lock(&path("network"), File::lock)?.into() })
     }
 
+    /// Waits until no test network exists, and keeps this machine's addresses from changing. Lock
+    /// the machine first.
+    pub(crate) fn steady_network() -> Result<Self> {
+        Ok(Self { _file: lock(&path("network"), File::lock_shared)?.into() })
+    }
+
     fn machine(mode: Mode) -> Result<Self> {
         let file = Arc::new(lock_in_turn(&path("cluster"), mode)?);
         HELD.set(Arc::downgrade(&file));
