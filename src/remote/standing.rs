@@ -70,7 +70,7 @@ impl Standing {
     }
 
     /// Counts as not done the nodes of these node sets, by reason.
-    pub(crate) fn doubt(&mut self, reasons: &BTreeMap<String, String>) {
+    pub(crate) fn mark_unconfirmed(&mut self, reasons: &BTreeMap<String, String>) {
         for (reason, nodes) in reasons {
             let names = nodeset::expand(nodes).unwrap_or_default();
             self.done = self.done.saturating_sub(names.len());

@@ -123,18 +123,19 @@ async fn unconfirmed(
     nodes: &Objects,
     earlier: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let listed = Objects::listed(Some(nodes));
     let rest = earlier.values().map(String::as_str).collect::<Vec<_>>().join(",");
-    let names = Some(rest).filter(|it| (1..=NAMES_BYTES_MAX).contains(&it.len())).or(listed.names);
-    let targets = names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
-    match client.probe(&targets.unwrap_or(TargetsQuery::All)).await {
-        // An older member cannot ask, and the next poll reports nodes that are gone.
-        Err(error)
-            if matches!(
-                error.code(),
-                Some("no_such_route" | "forbidden" | "no_such_object" | "no_such_thing")
-            ) =>
-        {
+    if (1..=NAMES_BYTES_MAX).contains(&rest.len()) {
+        match client.probe(&TargetsQuery::Names(rest)).await {
+            // One of them was deleted, which says nothing about the others.
+            Err(error) if error.code() == Some("no_such_object") => {}
+            result => return Ok(result?.unconfirmed),
+        }
+    }
+    let listed = Objects::listed(Some(nodes));
+    let all = listed.names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
+    match client.probe(&all.unwrap_or(TargetsQuery::All)).await {
+        // An older member cannot ask.
+        Err(error) if matches!(error.code(), Some("no_such_route" | "forbidden")) => {
             Ok(BTreeMap::new())
         }
         result => Ok(result?.unconfirmed),
@@ -177,7 +178,7 @@ impl Args {
                     is_confirmed = true;
                     continue;
                 }
-                now.doubt(&doubts);
+                now.mark_unconfirmed(&doubts);
             }
             progress.detail(&what, now.done, now.total, &now.slowest(SystemTime::now()));
             if standing.replace(now).is_none() {
