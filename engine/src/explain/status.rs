@@ -96,9 +96,8 @@ pub(super) fn failed_module<'a>(node: &Object, dsc: &'a Dsc, catalog: &Catalog) 
         own.flat_map(|it| it.changes.keys()).any(is_enforced)
     };
     program::halted(dsc).find(|module| {
-        let state = dsc.value(&format!("/modules/{module}/state"));
         let manifest = || catalog.manifests().iter().find(|it| it.module.as_str() == *module);
-        state.is_some_and(|it| it.as_str() == Some("ERROR")) && manifest().is_some_and(&manages)
+        program::has_failed(dsc, module) && manifest().is_some_and(&manages)
     })
 }
 

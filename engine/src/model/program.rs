@@ -158,9 +158,18 @@ pub(crate) fn is_stopped(cfg: &State, prefix: &str) -> bool {
 /// The modules that a node reports as stopped or failed. Their last observations may be outdated.
 pub fn halted(dsc: &Dsc) -> impl Iterator<Item = &str> {
     dsc.section("/modules/").filter_map(|(path, it)| {
-        let state = it.value.as_ref()?.as_str()?;
-        matches!(state, "STOP" | "ERROR").then(|| module_at(path, "state"))?
+        let module = module_at(path, "state")?;
+        (it.value.as_ref()?.as_str()? == "STOP" || has_failed(dsc, module)).then_some(module)
     })
+}
+
+/// Whether a module has failed and does not run again yet. Between restarts its state is `INIT`.
+pub(crate) fn has_failed(dsc: &Dsc, module: &str) -> bool {
+    let value = |key: &str| dsc.value(&format!("/modules/{module}/{key}"));
+    match value("state").and_then(Value::as_str) {
+        Some("INIT") => value("error").is_some(),
+        state => state == Some("ERROR"),
+    }
 }
 
 /// Whether a node has yet to install a release that it would not run.

@@ -579,6 +579,9 @@ failed_module_of_a_path() {
   converged n1
   touch broken
   : >die
+  soon says 'modules/room/error' kraken describe n1
+  exits 3 'room, which has failed' kraken wait n1 --timeout 1s
+  soon says 'modules/room/state*ERROR' kraken describe n1
   soon says 'room, which has failed' kraken why n1
   exits 3 'room, which has failed' kraken wait n1 --timeout 1s
 }
