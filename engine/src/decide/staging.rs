@@ -226,7 +226,7 @@ fn cleanups(facts: Facts<'_>) -> Advance {
         let Some(dsc) = facts.seen.get(&node.uid) else { continue };
         let is_done = |it: Option<Status>| it.is_some_and(|it| it.is_converged_at(node.revision));
         if !is_done(Status::of_lane(dsc, Lane::Itself))
-            || store.is_only_undoing(node) && may_return(node)
+            || store.has_plain_undo(node) && may_return(node)
         {
             continue;
         }

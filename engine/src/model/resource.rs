@@ -144,6 +144,11 @@ pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
         || fixed::has_released_key(type_name(prefix)) && cfg.is_true(&[prefix, "released"].concat())
 }
 
+/// Whether a path holds the undo mark of a resource, or that of a node's instances.
+pub(crate) fn is_undo_path(path: &str) -> bool {
+    path == super::expression::UNDO || split(path).is_some_and(|it| it.1 == UNDONE)
+}
+
 /// The mark of a resource that is to be restored; see [`UNDONE`].
 pub fn undo_mark<'a>(cfg: &'a State, prefix: &str) -> Option<&'a Value> {
     cfg.get(&[prefix, UNDONE].concat())

@@ -93,10 +93,10 @@ impl Store {
     }
 
     /// Whether the departures of a node have undo marks, and do not take it out of a scheduler.
-    pub(crate) fn is_only_undoing(&self, node: &Object) -> bool {
-        let is_mark = |path: &str| path.ends_with(resource::UNDONE) || path == expression::UNDO;
+    pub(crate) fn has_plain_undo(&self, node: &Object) -> bool {
         self.profiles.listed(node.cfg.get(inherit::DEPARTURES)).first().is_some_and(|it| {
-            it.values.iter().any(|it| is_mark(it.0.as_str())) && !batch::is_leaving(&it.values)
+            it.values.iter().any(|it| resource::is_undo_path(it.0.as_str()))
+                && !batch::is_leaving(&it.values)
         })
     }
 

@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{StagedChange, change::Unit, difference::is_context, record::Recorder};
 use crate::model::{
-    expression,
     id::{Name, Revision, Uid},
     inherit,
     object::Object,
@@ -77,8 +76,7 @@ impl Recorder<'_> {
 
 /// Whether a unit only tells a node what to restore.
 fn is_undo_mark(node: &Object, unit: &Unit) -> bool {
-    unit.0.as_str() == expression::UNDO
-        || resource::split(unit.0.as_str()).is_some_and(|(prefix, key)| {
-            key == resource::UNDONE || resource::is_restored(&node.cfg, prefix)
-        })
+    let path = unit.0.as_str();
+    resource::is_undo_path(path)
+        || resource::split(path).is_some_and(|it| resource::is_restored(&node.cfg, it.0))
 }
