@@ -58,6 +58,11 @@ async fn a_rollback_of_instances_outlasts_later_writes_to_other_profiles() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_warns_if_it_keeps_a_rollback_from_restoring_instances() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "overtaken_rollback_of_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_has_not_converged_while_the_module_of_a_path_has_failed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "failed_module_of_a_path").await
 }

@@ -80,6 +80,7 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     profiles::inherited,
     profiles::not_undone,
     profiles::restored_late,
+    profiles::overtaken_undo,
     profiles::suspended,
     profiles::only_observed,
     rollouts::held,

@@ -38,6 +38,27 @@ late_rollback_of_instances() {
   for node in n1 n2; do soon grep a=0 $node.conf; done
 }
 
+# n2 gets a rollback together with the correction of the same list.
+overtaken_rollback_of_instances() {
+  local before
+  keys() {
+    evaluated 'expressions: true' "vars: {keys: [$1]}, lines: {key: {forEach: vars.keys,
+      path: '$PWD/{{ node.name }}.conf', match: '^{{ item }}=', line: '{{ item }}=1'}}" "${@:2}"
+  }
+  kraken label 'n[1-2]' role=web
+  echo b=0 | tee n1.conf >n2.conf
+  keys a
+  converged 'n[1-2]'
+  before=$(revision)
+  keys a,b
+  converged 'n[1-2]'
+  kraken freeze n2
+  kraken rollback "$before" --all
+  soon grep b=0 n1.conf
+  says 'n*2*: an earlier undo has not finished*instances of lines/key' keys a,c
+  [[ $(keys a,d 2>&1) != *'earlier undo'* ]]
+}
+
 # The undo of a reverted rollback leaves only a mark for the waiting node.
 undone_rollback_of_instances() {
   local without with

@@ -36,5 +36,10 @@ pub(super) fn is_same(one: &Value, other: &Value) -> bool {
 
 /// Whether the instances of a prototype are not part of an undo.
 pub(super) fn excludes(mark: &Value, prototype: &str) -> bool {
-    mark.texts().any(|it| it == prototype)
+    excluded(mark).any(|it| it == prototype)
+}
+
+/// The prototypes whose instances are not part of an undo.
+pub(crate) fn excluded(mark: &Value) -> impl Iterator<Item = &str> {
+    mark.texts().filter(|it| it.starts_with('/'))
 }

@@ -100,6 +100,14 @@ impl Store {
         })
     }
 
+    /// The prototypes that later writes have taken out of an undo on which a node has yet to
+    /// converge.
+    pub fn excluded_from_undo(&self, node: &Object) -> Vec<&str> {
+        let listed = self.profiles.listed(node.cfg.get(inherit::DEPARTURES));
+        let mark = listed.first().and_then(|it| it.values.get(expression::UNDO));
+        mark.into_iter().flat_map(expression::undo::excluded).collect()
+    }
+
     /// Takes from the departures of `cfg` the undos up to `revision`, except those of tombstones.
     pub(super) fn drop_undos(&mut self, cfg: &mut State, revision: Revision) {
         let listed = self.profiles.listed(cfg.get(inherit::DEPARTURES));

@@ -110,6 +110,26 @@ pub(super) fn restored_late(write: &Write<'_>, report: &mut Report) {
     }
 }
 
+/// The nodes on which a write keeps an earlier undo from restoring instances.
+pub(super) fn overtaken_undo(write: &Write<'_>, report: &mut Report) {
+    for new in write.after.of_kind(NODE_KIND) {
+        let mut names = write.after.excluded_from_undo(new);
+        let Some(old) = write.before.object(new.uid).filter(|_| !names.is_empty()) else {
+            continue;
+        };
+        let earlier = write.before.excluded_from_undo(old);
+        names.retain(|it| !earlier.contains(it));
+        if !names.is_empty() {
+            let names = super::report::list(names.iter().map(|it| it.trim_matches('/')));
+            let text = format!(
+                "an earlier undo has not finished there, and after this write it no longer restores \
+                 the instances of {names}; `kraken resource restore` brings back an original"
+            );
+            report.object(&new.key, text);
+        }
+    }
+}
+
 /// The changes of enforcing profiles that a profile in observe mode holds back.
 pub(super) fn only_observed(write: &Write<'_>, report: &mut Report) {
     let observes = |it: &Object| it.cfg.text(inherit::MODE) == Some(inherit::OBSERVE);
