@@ -74,9 +74,9 @@ undone_rollback_of_instances() {
   kraken rollout status --wait
   touch fail
   kraken rollback "$with" --all
-  soon says 'Stopped*reverted' kraken rollout status
+  soon says 'Stopped*reverted*undeclared resources stay restored' kraken rollout status
   rm fail
-  kraken rollout undo
+  says 'already restored stay so' kraken rollout undo
   kraken rollout status --wait
   converged 'n[1-2]'
   [[ $(cat n1.conf n2.conf) = $'a=0\na=0' ]]

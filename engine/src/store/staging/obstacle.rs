@@ -4,7 +4,7 @@ use super::{Rollout, StagedChange, Trial};
 use crate::{
     model::{
         id::{Name, Uid},
-        nodeset,
+        nodeset, resource,
     },
     store::Store,
 };
@@ -26,7 +26,11 @@ impl StagedChange {
         let failed = nodeset::fold(failed.map(|it| it.name.as_str()));
         let what = if !self.reverted.is_empty() {
             let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
-            format!("was reverted after it failed on {nodes}{beside}; correct, undo or retry it")
+            let is_undo = self.units.iter().any(|it| resource::is_undo_path(it.0.as_str()));
+            let kept = if is_undo { ", where undeclared resources stay restored" } else { "" };
+            format!(
+                "was reverted after it failed on {nodes}{beside}{kept}; correct, undo or retry it"
+            )
         } else if self.removes > 0 {
             let count = self.removes;
             format!("takes resources from {count} nodes, more than maxRemoved; resume or undo it")
