@@ -63,6 +63,11 @@ async fn a_write_warns_if_it_keeps_a_rollback_from_restoring_instances() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_has_not_converged_while_the_module_of_a_path_has_failed() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "failed_module_of_a_path").await
 }

@@ -566,6 +566,14 @@ failed_module() {
   PATIENCE=150 converged n1
 }
 
+rollback_of_unknown_nodes() {
+  local before
+  before=$(revision)
+  kraken label n1 role=web
+  fails 'node n9' kraken rollback "$before" n9
+  says 'there is no node n9*1 object changed' kraken rollback "$before" n1,n9
+}
+
 failed_module_of_a_path() {
   kraken module new room --lang python
   sed -i "s|^module = Module()|if __import__('os').path.exists('$PWD/broken'): raise SystemExit(1)\n&|

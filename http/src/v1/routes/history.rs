@@ -3,7 +3,10 @@
 //! The store is copied at the moment of asking (it shares its objects) and the records of the past
 //! are laid over it, aside from those who serve everybody.
 
-use std::{collections::VecDeque, ops::ControlFlow};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 use kraken_actors::quorum::{Consistency, QuorumError, Records};
@@ -13,6 +16,8 @@ use kraken_engine::{
         command::Targets,
         footprint::{EXPANDED_BYTES_MAX, Footprint as _},
         id::Revision,
+        manifest::NODE_KIND,
+        nodeset,
         object::Object,
         selector::Selector,
     },
@@ -358,6 +363,21 @@ pub(crate) struct RollbackBody {
     all: bool,
 }
 
+/// A warning about named nodes that exist neither now nor in the past. Refuses if all are such.
+fn unknown_nodes(targets: &Targets, past: &Past, store: &Store) -> Result<Option<String>, Problem> {
+    let Targets::Names(names) = targets else { return Ok(None) };
+    let then = past.of_kind(NODE_KIND, store);
+    let known: BTreeSet<_> =
+        then.iter().chain(store.of_kind(NODE_KIND)).map(|it| &it.key.name).collect();
+    let unknown: Vec<_> = names.iter().filter(|it| !known.contains(it)).collect();
+    let set = nodeset::fold(unknown.iter().map(|it| it.as_str()));
+    match unknown.len() {
+        0 => Ok(None),
+        count if count == names.len() => Err(Problem::NoSuchObject(format!("node {set:.128}"))),
+        _ => Ok(Some(format!("there is no node {set:.128}"))),
+    }
+}
+
 async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let mut options = WriteOptions::of_many(&mut call).await?;
     std::mem::take(&mut call.query).done()?;
@@ -385,7 +405,8 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         };
         let (past, interim) = time.interim(to, wanted)?;
         let (former, kept) = interim.former(&past, &time.store, wanted);
-        let warnings = warnings::of_interim(&kept, interim.has_overshot());
+        let mut warnings = warnings::of_interim(&kept, interim.has_overshot());
+        warnings.extend(unknown_nodes(&targets, &past, &time.store)?);
         let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, warnings));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {
             what: "objects to bring back; choose some by names or by a selector: objects"
