@@ -46,6 +46,19 @@ async fn nodes_and_logins_follow_a_new_ca_also_if_they_were_away() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_while_a_member_of_the_old_cluster_runs() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(3, 0)).await?;
+    let shell = cluster.shell()?.with("KRAKEN_SERVER", cluster.url("m1")?);
+    shell.run("kraken cluster snapshot save backup").await?;
+    cluster.kill9("m1")?;
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken cluster snapshot restore backup 2>&1", "both will control").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_joins_a_restored_quorum_only_once_it_can_enrol() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(2, 0)).await?;
     let shell = cluster.shell()?.with("KRAKEN_SERVER", cluster.url("m1")?);

@@ -4,16 +4,22 @@ use std::{
     fs::File,
     io::{BufReader, Read, Write},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Subcommand;
+use futures_util::future::join_all;
 use kraken_actors::task;
 use kraken_client::Client;
 use kraken_os::atomic_file::Fresh;
 use kraken_raft::{BackupError, Verified, verify};
-use tokio::sync::mpsc::{self, Receiver};
+use tokio::{
+    net::TcpStream,
+    sync::mpsc::{self, Receiver},
+    time::timeout,
+};
 
 use crate::{exit::Failure, terminal::console::Console};
 
@@ -21,6 +27,7 @@ use crate::{exit::Failure, terminal::console::Console};
 const PIECE_BYTES: usize = 256 << 10;
 /// Pieces that wait to be sent.
 const PIECES_MAX: usize = 4;
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
 /// What to do with a backup.
 #[derive(Debug, Subcommand)]
@@ -53,7 +60,11 @@ impl Verb {
         match self {
             Self::Save { file, stale } => save(client, console, &file, stale).await,
             Self::Verify { file } => console.print(describe(&file, &check(&file)?)),
-            Self::Restore { file } => restore(client, console, &file).await,
+            Self::Restore { file } => {
+                let backup = restore(client, console, &file).await?;
+                warn_of_old_members(client, console, &backup).await;
+                Ok(())
+            }
         }
     }
 }
@@ -141,14 +152,38 @@ pub(in crate::cli) async fn restore(
     client: &Client,
     console: &Console,
     file: &Path,
-) -> Result<(), Failure> {
-    check(file)?;
+) -> Result<Verified, Failure> {
+    let backup = check(file)?;
     let restored = client.cluster_restore(pieces(file)?).await?;
     let (member, epoch, revision) = (restored.member, restored.epoch, restored.revision);
     console.print(format!(
         "a quorum is restored from {}: member {member}, epoch {epoch}, revision {revision}",
         file.display()
-    ))
+    ))?;
+    Ok(backup)
+}
+
+/// Those of these addresses that accept a connection.
+pub(in crate::cli) async fn listening(addresses: &[String]) -> Vec<String> {
+    let reach = async |address: &'_ String| {
+        let connected = timeout(CONNECT_WITHIN, TcpStream::connect(address.as_str())).await;
+        matches!(connected, Ok(Ok(_))).then(|| address.clone())
+    };
+    join_all(addresses.iter().map(reach)).await.into_iter().flatten().collect()
+}
+
+/// Only a warning, because the new members may already wait at the addresses of the old ones.
+async fn warn_of_old_members(client: &Client, console: &Console, backup: &Verified) {
+    let members = client.cluster().await.map(|it| it.members).unwrap_or_default();
+    let mut others = backup.header.voters.clone();
+    others.retain(|address| members.iter().all(|it| it.raft != *address));
+    let running = listening(&others).await.join(", ");
+    if !running.is_empty() {
+        console.note(format!(
+            "warning: something listens at {running}; if the backup's cluster still runs there, \
+             stop it or this one, or both will control your machines"
+        ));
+    }
 }
 
 /// A file in pieces. What cannot be read of it is missing to whoever takes them, and they notice.

@@ -4,23 +4,19 @@ use std::{
     fs,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use anyhow::Context as _;
-use futures_util::future::join_all;
 use kraken_client::Client;
 use kraken_raft::Verified;
 use kraken_types::view::security::RecoveryKey;
 use serde_json::json;
-use tokio::{net::TcpStream, time::timeout};
 
 use super::{Machine, Role, await_vote, connect, creating_file, invitation, refusal, report};
 use crate::{cli::commands::cluster::snapshot, exit::Failure, paths, terminal::console::Console};
 
 /// This file in the data folder names the backup of a restore that has not finished.
 const RESTORING: &str = "setup-is-restoring";
-const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 const WITHOUT_KEY: &str =
     "without the key, see \"Keys after a restore\" in the manual; all secrets are then lost";
 const AGENTS: &str = "Agents and logins keep their keys, and return when a member has an address \
@@ -66,12 +62,7 @@ impl Restore {
             return Ok(());
         }
         let voters = &self.backup.header.voters;
-        let reach = async |address: &'_ String| {
-            let connected = timeout(CONNECT_WITHIN, TcpStream::connect(address.as_str())).await;
-            matches!(connected, Ok(Ok(_))).then(|| address.clone())
-        };
-        let running: Vec<String> =
-            join_all(voters.iter().map(reach)).await.into_iter().flatten().collect();
+        let running = snapshot::listening(voters).await;
         if 2 * running.len() <= voters.len() {
             for address in running {
                 console.note(format!(
