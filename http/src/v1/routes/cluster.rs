@@ -108,7 +108,13 @@ async fn join(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let why = format!("`via` needs 1 to {VIA_MAX} member addresses");
         return Err(Problem::body(why));
     }
-    let member = within(&call, call.shared.api.quorum.join(via, learner)).await?;
+    let joined = within(&call, call.shared.api.quorum.join(via, learner)).await;
+    let member = joined.map_err(|problem| match problem {
+        Problem::Timeout(text) => Problem::Timeout(format!(
+            "{text}; check the addresses, and after a restore run `kraken ca recover` first"
+        )),
+        other => other,
+    })?;
     reply::json(&membership(member))
 }
 
