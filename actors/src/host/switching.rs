@@ -6,6 +6,7 @@ use kraken_engine::model::{
     id::{AttemptId, Name},
     manifest::{From, MutationSpec},
     mutation::MutationId,
+    program,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -96,7 +97,7 @@ impl ModuleHost {
         for module in new {
             let Some(slot) = self.slots.get_mut(&module) else { continue };
             slot.is_new = false;
-            let is_stopped = node.cfg.text(&format!("/modules/{module}/state")) == Some("STOP");
+            let is_stopped = program::is_stopped(&node.cfg, &format!("/modules/{module}/"));
             if is_stopped && module.as_str() != HOST_MODULE {
                 slot.supervision.stop();
                 self.end_module(&module, Some(Stopping::Module), Then::Stop, context);

@@ -151,7 +151,7 @@ pub fn release_in<'a>(cfg: &'a State, module: &Name) -> Option<&'a str> {
 }
 
 /// Whether the Cfg of a node keeps a module stopped. `prefix` is `/modules/MODULE/`.
-pub(crate) fn is_stopped(cfg: &State, prefix: &str) -> bool {
+pub fn is_stopped(cfg: &State, prefix: &str) -> bool {
     prefix.starts_with("/modules/") && cfg.text(&format!("{prefix}state")) == Some("STOP")
 }
 

@@ -144,7 +144,7 @@ impl Resource {
         Some(&self.machine.as_ref()?.flight()?.attempt)
     }
 
-    /// Its Cfg has changed, so a step that is needed again has not failed to last.
+    /// After a change of Cfg, repeating the last step does not count as a failure of that step.
     fn outdate_attempt(&mut self) {
         let Some(machine) = &mut self.machine else { return };
         machine.counts.forget_successes(Millis::NEVER);
