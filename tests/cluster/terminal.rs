@@ -96,24 +96,3 @@ async fn wait_does_not_count_an_agent_that_has_stopped_since_its_last_report() -
     cli.run(&["wait", "n[1-2]", "--timeout", "60s"]).await?;
     cluster.pass()
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn wait_still_asks_the_other_agents_when_one_node_is_deleted() -> Result<()> {
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 2)).await?;
-    let cli = cluster.cli();
-    cli.run(&["label", "n[1-2]", "role=web"]).await?;
-    cli.run(&["wait", "-l", "role=web", "--timeout", "60s"]).await?;
-    cluster.pause("n1")?;
-    cluster.pause("n2")?;
-    let delete = async {
-        // During the first probe, which waits 2 s for each agent.
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        cli.run(&["delete", "n2", "--force", "--yes"]).await
-    };
-    let wait = cli.try_run(&["wait", "-l", "role=web", "--timeout", "5s"]);
-    let (waited, _) = tokio::try_join!(wait, delete)?;
-    assert_eq!(waited.code, 3, "{waited:?}");
-    cluster.resume("n1")?;
-    cluster.resume("n2")?;
-    cluster.pass()
-}

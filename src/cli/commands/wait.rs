@@ -229,6 +229,10 @@ impl Args {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
 
     use super::*;
 
@@ -278,6 +282,34 @@ mod tests {
           failed steps are retried automatically; to retry now: kraken retry n3
           what it waits for, and who must act: kraken why n2
         ");
+    }
+
+    /// A member on which n1 does not answer, and n2 has just been deleted.
+    async fn member(listener: TcpListener) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 2_048];
+            let count = stream.read(&mut request).await.unwrap();
+            let (status, body) = if String::from_utf8_lossy(&request[..count]).contains("names=") {
+                (404, json!({ "status": 404, "code": "no_such_object", "title": "", "detail": "" }))
+            } else {
+                (200, json!({ "unconfirmed": { "silent": "n1" } }))
+            };
+            let reply = format!("HTTP/1.1 {status} -\r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(reply.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_deleted_node_does_not_confirm_the_others() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(&[format!("http://{}", listener.local_addr().unwrap())]).unwrap();
+        let silent = |nodes: &str| BTreeMap::from([("silent".to_owned(), nodes.to_owned())]);
+        let nodes = Objects::new(None, Some("@role=web".parse().unwrap())).unwrap();
+        let earlier = silent("n[1-2]");
+        tokio::select! {
+            () = member(listener) => panic!("the member has ended"),
+            rest = unconfirmed(&client, &nodes, &earlier) => assert_eq!(rest.unwrap(), silent("n1")),
+        }
     }
 
     #[test]
