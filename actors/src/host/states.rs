@@ -91,7 +91,8 @@ impl States {
         }
         let modules: Vec<_> = modules.into_iter().collect();
         let summaries = modules.iter().map(|&(name, it)| {
-            (name.clone(), it.state(), it.restarts(), it.error().map(str::to_owned))
+            let (state, error) = it.reported();
+            (name.clone(), state, it.restarts(), error.map(str::to_owned))
         });
         if self.basis.replace((summaries.collect(), self.panels.clone())) == self.basis {
             return Values::new();
@@ -110,15 +111,15 @@ impl States {
 }
 
 fn facts(module: &Name, supervision: &Supervision) -> Values {
-    let state = match supervision.state() {
+    let (state, error) = supervision.reported();
+    let state = match state {
         ModuleState::Init => "INIT",
         ModuleState::Run => "RUN",
         ModuleState::Stop => "STOP",
         ModuleState::Error => "ERROR",
     };
     let restarts = i64::try_from(supervision.restarts()).unwrap_or(i64::MAX);
-    let error = supervision.error().map(Value::from);
-    values(module, [Some(state.into()), error, Some(restarts.into())])
+    values(module, [Some(state.into()), error.map(Value::from), Some(restarts.into())])
 }
 
 /// The state of a module, its error and its restarts.

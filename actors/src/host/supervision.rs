@@ -58,6 +58,8 @@ pub(crate) struct Supervision {
     failures: u32,
     error: Option<String>,
     last_failure: Option<String>,
+    /// The last failure, until the module has answered a poll again.
+    unrecovered: Option<String>,
     wanted: bool,
     seed: u64,
 }
@@ -119,6 +121,7 @@ impl Supervision {
             failures: 0,
             error: None,
             last_failure: None,
+            unrecovered: None,
             wanted: true,
             seed,
         }
@@ -216,6 +219,7 @@ impl Supervision {
             && self.generation == generation
         {
             *hung.count(asked) = 0;
+            self.unrecovered.take_if(|_| asked == Demand::Look);
         }
     }
 
@@ -263,6 +267,15 @@ impl Supervision {
         self.error.as_deref()
     }
 
+    /// The state and the error that its node reports. A restart after a failure is not over until
+    /// the module has answered a poll, because what it observed before may be outdated.
+    pub(crate) fn reported(&self) -> (ModuleState, Option<&str>) {
+        match (self.state(), self.unrecovered.as_deref()) {
+            (ModuleState::Run, Some(error)) => (ModuleState::Init, Some(error)),
+            (state, _) => (state, self.error()),
+        }
+    }
+
     /// Why it last failed, also if it runs again.
     pub(crate) fn last_failure(&self) -> Option<&str> {
         self.last_failure.as_deref()
@@ -300,6 +313,7 @@ impl Supervision {
         }
         self.failures = self.failures.saturating_add(1);
         self.last_failure = Some(error.clone());
+        self.unrecovered = Some(error.clone());
         self.error = Some(error);
         let given_up = self.failures > FAILURES_MAX;
         let wait = if given_up { RETRY_SLOW } else { backoff(self.failures) };

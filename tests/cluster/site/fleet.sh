@@ -554,11 +554,15 @@ failed_module() {
   cp -r "$ROOT/examples/rules" .
   cp "$ROOT/modules/sdk/python/kraken_module.py" rules
   sed -i "s|^module.run()|if not __import__('os').path.exists('$PWD/broken'):\n    module.run()|
-    s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)|" rules/main.py
+    s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)\n        if __import__('os').path.exists('$PWD/slow'): __import__('time').sleep(2); __import__('os')._exit(1)|" rules/main.py
   kraken module add rules
   kraken set n1 rules/a/{state=PRESENT,text=x}
   converged n1
-  touch broken
+  # It starts each time, but ends before it has answered a poll.
+  touch slow
+  soon says 'rules, which has failed' kraken why n1
+  exits 3 'rules, which has failed' kraken wait n1 --timeout 3s
+  mv slow broken
   soon says 'rules, which has failed' kraken why n1
   exits 3 'rules, which has failed' kraken wait n1 --timeout 1s
   soon says 'kraken_objects_failing 1' kraken_metrics
