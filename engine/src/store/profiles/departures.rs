@@ -1,6 +1,11 @@
 //! The part of a transaction that compares the resources of each node before and after it.
 
-use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    cell::{LazyCell, OnceCell},
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -100,12 +105,32 @@ impl Store {
         })
     }
 
-    /// The prototypes that later writes have taken out of an undo on which a node has yet to
-    /// converge.
-    pub fn excluded_from_undo(&self, node: &Object) -> Vec<&str> {
-        let listed = self.profiles.listed(node.cfg.get(inherit::DEPARTURES));
-        let mark = listed.first().and_then(|it| it.values.get(expression::UNDO));
-        mark.into_iter().flat_map(expression::undo::excluded).collect()
+    /// The resources that a write takes out of an undo on which a node has yet to converge. `old`
+    /// is the node before that write, in the store `before`.
+    pub fn dropped_from_undo(&self, node: &Object, before: &Self, old: &Object) -> Vec<String> {
+        let [Some(earlier), later] = [(before, old), (self, node)].map(|(store, it)| {
+            store.profiles.listed(it.cfg.get(inherit::DEPARTURES)).first().copied()
+        }) else {
+            return Vec::new();
+        };
+        let (earlier, empty) = (&earlier.values, State::new());
+        let later = later.map_or(&empty, |it| &it.values);
+        let [old, new] = [earlier, later].map(|it| -> BTreeSet<&str> {
+            it.get(expression::UNDO).into_iter().flat_map(expression::undo::excluded).collect()
+        });
+        let cfg = LazyCell::new(|| self.effective_cfg(node).unwrap_or_else(|| node.cfg.clone()));
+        // A mark cannot follow its resource to another key, or into a prototype.
+        let lost = resource::prefixes(earlier).into_iter().filter(|it| {
+            resource::undo_mark(earlier, it).is_some()
+                && !resource::is_leaving(earlier, it)
+                && resource::undo_mark(later, it).is_none()
+                && (!resource::is_enforced(&cfg, it) || expression::is_prototype(&cfg, it))
+        });
+        new.difference(&old)
+            .copied()
+            .chain(lost)
+            .map(|it| it.trim_matches('/').to_owned())
+            .collect()
     }
 
     /// Takes from the departures of `cfg` the undos up to `revision`, except those of tombstones.

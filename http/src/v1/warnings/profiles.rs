@@ -1,6 +1,9 @@
 //! Warnings about profiles, and about the references between resources.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use kraken_engine::{
     model::{
@@ -110,20 +113,26 @@ pub(super) fn restored_late(write: &Write<'_>, report: &mut Report) {
     }
 }
 
-/// The nodes on which a write keeps an earlier undo from restoring instances.
+/// The nodes on which a write keeps an earlier undo from restoring resources.
 pub(super) fn overtaken_undo(write: &Write<'_>, report: &mut Report) {
-    for new in write.after.of_kind(NODE_KIND) {
-        let mut names = write.after.excluded_from_undo(new);
-        let Some(old) = write.before.object(new.uid).filter(|_| !names.is_empty()) else {
+    let mut known = BTreeMap::new();
+    for new in write.after.of_kind(NODE_KIND).take_while(|_| !write.scope.is_undo) {
+        let old = write.before.object(new.uid).filter(|it| it.revision != new.revision);
+        let Some(old) = old.filter(|it| it.cfg.get(inherit::DEPARTURES).is_some()) else {
             continue;
         };
-        let earlier = write.before.excluded_from_undo(old);
-        names.retain(|it| !earlier.contains(it));
+        let key =
+            [(old, inherit::DEPARTURES), (new, inherit::DEPARTURES), (new, inherit::PROFILES)]
+                .map(|(node, path)| node.cfg.get(path));
+        let own = (!old.has_same_own_values(new)).then_some(new.uid);
+        let names = known
+            .entry((key, own))
+            .or_insert_with(|| write.after.dropped_from_undo(new, write.before, old));
         if !names.is_empty() {
-            let names = super::report::list(names.iter().map(|it| it.trim_matches('/')));
             let text = format!(
-                "an earlier undo has not finished there, and after this write it no longer restores \
-                 the instances of {names}; `kraken resource restore` brings back an original"
+                "it has not confirmed an earlier undo, which after this write no longer restores \
+                 {}; `kraken resource restore NODE RESOURCE` brings back an original",
+                super::report::list(&*names)
             );
             report.object(&new.key, text);
         }
