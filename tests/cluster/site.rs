@@ -63,6 +63,16 @@ async fn a_write_warns_if_it_keeps_a_rollback_from_restoring_instances() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_warns_if_it_keeps_a_rollback_from_restoring_a_path() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "overtaken_rollback_of_a_path").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_warns_of_instances_that_came_and_went() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_of_gone_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
 }

@@ -29,7 +29,10 @@ use std::collections::BTreeSet;
 
 use kraken_engine::{
     model::{data::Tag, dsc::Dsc, object::Object, resource, state::State},
-    store::Store,
+    store::{
+        Store,
+        history::{Interim, Past},
+    },
 };
 
 use self::report::Report;
@@ -190,9 +193,22 @@ pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<
     .collect()
 }
 
-/// The warnings of a rollback about resources that have left before it: those with `onLeave: KEEP`,
-/// and those that a rollback to an earlier revision may have restored.
-pub(crate) fn of_interim(kept: &BTreeSet<String>, has_overshot: bool) -> Vec<String> {
+/// The warnings of an undo about resources that have left before it: those with `onLeave: KEEP`,
+/// instances, and those that a rollback to an earlier revision may have restored.
+pub(crate) fn of_interim(
+    interim: &Interim,
+    past: &Past,
+    store: &Store,
+    kept: &BTreeSet<String>,
+) -> Vec<String> {
+    let gone = interim.gone_instances(past, store);
+    let gone = (!gone.is_empty()).then(|| {
+        format!(
+            "this does not restore instances of {} that an earlier write has taken away; \
+             `kraken resource restore NODE RESOURCE` brings back an original",
+            report::list(&gone)
+        )
+    });
     let list = report::list(kept.iter().map(String::as_str));
     let kept = (!kept.is_empty()).then(|| {
         format!(
@@ -202,7 +218,10 @@ pub(crate) fn of_interim(kept: &BTreeSet<String>, has_overshot: bool) -> Vec<Str
     });
     let overshot = "an earlier rollback went further back; undeclared resources that it has already \
                     restored stay so, and `kraken resource saved` lists their versions";
-    kept.into_iter().chain(has_overshot.then(|| overshot.to_owned())).collect()
+    kept.into_iter()
+        .chain(gone)
+        .chain(interim.has_overshot().then(|| overshot.to_owned()))
+        .collect()
 }
 
 /// The warnings that `why` shows for an object.

@@ -55,8 +55,47 @@ overtaken_rollback_of_instances() {
   kraken freeze n2
   kraken rollback "$before" --all
   soon grep b=0 n1.conf
-  says 'n*2*: an earlier undo has not finished*instances of lines/key' keys a,c
+  says 'n*2*: it has not confirmed an earlier undo*restores lines/key' keys a,c
   [[ $(keys a,d 2>&1) != *'earlier undo'* ]]
+}
+
+# n1 gets the rollback of a mistyped path together with a new key.
+overtaken_rollback_of_a_path() {
+  local before
+  one() { evaluated 'priority: 0' "files: {$1: {path: '$PWD/$2', content: new}}"; }
+  kraken label n1 role=web
+  echo old >typo
+  one f good
+  converged n1
+  before=$(revision)
+  one f typo
+  converged n1
+  kraken freeze n1
+  kraken rollback "$before" --all
+  says 'n1: it has not confirmed an earlier undo*restores files/f' one g good
+}
+
+# Only the node knew the instance of a mistyped item.
+rollback_of_gone_instances() {
+  local before
+  items() {
+    evaluated 'expressions: true' "vars: {names: [$1]},
+      files: {f: {forEach: vars.names, path: '$PWD/{{ item }}', content: ${2:-new}}}"
+    converged n1
+  }
+  kraken label n1 role=web
+  echo old >typo
+  items one
+  before=$(revision)
+  items one other
+  items one,typo
+  [[ $(kraken rollback "$before" --all --plan 2>&1) != *'does not restore'* ]]
+  items one,good
+  says 'does not restore instances of files/f' kraken rollback "$before" --all --plan
+  says 'does not restore instances of files/f' kraken rollback "$before" --all
+  converged n1
+  kraken resource restore n1 "files$PWD/typo"
+  grep -x old typo
 }
 
 # The undo of a reverted rollback leaves only a mark for the waiting node.

@@ -1,6 +1,8 @@
 //! Finds the resources whose enforcement has begun and ended since a revision. Neither that
 //! revision nor the present one has them, but a rollback must restore their originals.
 
+mod instances;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Past, Record};
@@ -40,9 +42,19 @@ struct Enforced {
     outlines: State,
     /// The prefixes of the resources with `onLeave: KEEP`.
     kept: BTreeSet<String>,
+    /// By prefix.
+    prototypes: BTreeMap<String, instances::Shape>,
+    /// The paths and values of each variable, as text.
+    vars: BTreeMap<String, String>,
 }
 
 impl Enforced {
+    /// Of an object as it was in the `past`, and as it is now.
+    fn ends(past: &Past, store: &Store, key: &ObjectRef) -> [Option<Self>; 2] {
+        let now = store.find(key);
+        [past.object(key, now).as_ref(), now].map(|it| Self::of(store, it?))
+    }
+
     /// `None` for an object of another kind, and in observe mode.
     fn of(store: &Store, object: &Object) -> Option<Self> {
         let (schema, is_node) = (store.catalog().node_schema()?, object.key.is_node());
@@ -54,7 +66,11 @@ impl Enforced {
         }
         let (mut cfg, mut prototypes) = (State::new(), BTreeSet::new());
         let has_expressions = !is_node && expression::is_enabled(&object.cfg);
+        let mut vars = BTreeMap::<String, String>::new();
         for (path, value) in object.cfg.below(if is_node { "" } else { "/node" }) {
+            if let Some(name) = path.strip_prefix("/vars/").and_then(|it| it.split('/').next()) {
+                vars.entry(name.to_owned()).or_default().extend([path, &value.to_string()]);
+            }
             // A node's own process goes on running when it is no longer declared.
             let Some(of) = schema.resource_type(path).filter(|it| !(is_node && it.process)) else {
                 continue;
@@ -71,6 +87,8 @@ impl Enforced {
             }
             cfg.put(path, Some(value.clone()));
         }
+        let shape = |it: &&str| ((*it).to_owned(), instances::shape(schema, &cfg, it));
+        let shapes = prototypes.iter().map(shape).collect();
         // Only a node knows the instances of these.
         let cfg = resource::without(&cfg, |it| prototypes.contains(it));
         let mut kept = resource::prefixes(&cfg);
@@ -81,6 +99,8 @@ impl Enforced {
             selector: selector.transpose().ok()?,
             outlines: if cfg.is_empty() { State::new() } else { resource::outlines(schema, &cfg) },
             kept: kept.into_iter().map(str::to_owned).collect(),
+            prototypes: shapes,
+            vars,
         })
     }
 
@@ -229,10 +249,7 @@ impl Interim {
         let schema = store.catalog().node_schema().filter(|_| store.level >= RESOURCE_LEVEL);
         let Some(schema) = schema else { return <_>::default() };
         let mut found = Found { schema, former: Vec::new(), kept: BTreeSet::new() };
-        let ends = |key: &ObjectRef| {
-            let now = store.find(key);
-            [past.object(key, now).as_ref(), now].map(|it| Enforced::of(store, it?))
-        };
+        let ends = |key: &ObjectRef| Enforced::ends(past, store, key);
         let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();
         let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
         let keys = keys.chain(past.changed().filter(|it| store.catalog().is_profile(&it.kind)));

@@ -213,9 +213,9 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     }
     let written = txn.preconditions.iter().map(|it| it.object.clone()).collect();
     if let Some(Op::Undo { to: Some(to), former, .. }) = txn.ops.last_mut() {
-        let (dropped, has_overshot) = dropped_since(&call, *to, written).await?;
+        let (dropped, found) = dropped_since(&call, *to, written).await?;
         *former = dropped;
-        options.warnings.extend(warnings::of_interim(&BTreeSet::new(), has_overshot));
+        options.warnings.extend(found);
     }
     let note = options.note().is_none().then(|| format!("undoes the rollout of {}", policy.key));
     options.write(&call, Txn { note, ..txn }, StatusCode::OK).await
@@ -237,21 +237,21 @@ fn describe_undone(Record { revision, author, paths, more_paths, .. }: &Record) 
     format!("this takes back revision {revision} by {author}: {}{more}", paths.join(", "))
 }
 
-/// The resources that these objects have declared and dropped again since a revision, and whether
-/// a rollback has gone further back. Beyond the history there are none, which must not prevent an
-/// undo.
+/// The resources that these objects have declared and dropped again since a revision, with warnings.
+/// Beyond the history there are none, which must not prevent an undo.
 async fn dropped_since(
     call: &Call,
     to: Revision,
     written: BTreeSet<ObjectRef>,
-) -> Result<(Vec<Former>, bool), Problem> {
+) -> Result<(Vec<Former>, Vec<String>), Problem> {
     let Ok(time) = Time::since(to, Consistency::Linearizable, call).await else {
-        return Ok((Vec::new(), false));
+        return Ok(<_>::default());
     };
     let find = move |time: Time| {
         let wanted = |it: &Object| written.contains(&it.key);
         let (past, interim) = time.interim(to, wanted)?;
-        Ok((interim.former(&past, &time.store, wanted).0, interim.has_overshot()))
+        let (former, kept) = interim.former(&past, &time.store, wanted);
+        Ok((former, warnings::of_interim(&interim, &past, &time.store, &kept)))
     };
     time.offload(find).await?
 }
