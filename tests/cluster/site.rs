@@ -73,6 +73,11 @@ async fn a_rollback_warns_of_instances_that_came_and_went() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_warns_if_it_may_stop_or_remove_instances() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "warnings_of_leaving_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
 }

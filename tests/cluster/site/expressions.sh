@@ -75,6 +75,18 @@ overtaken_rollback_of_a_path() {
   says 'n1: it has not confirmed an earlier undo*restores files/f' one g good
 }
 
+warnings_of_leaving_instances() {
+  kraken label n1 role=web tier=a rack=1
+  evaluated 'priority: 0' "services: {web: {when: 'true', command: sleep, args: ['600']}},
+    files: {f: {when: 'node.labels.tier == \"a\"', path: '$PWD/f', content: x}},
+    lines: {kept: {forEach: [1], path: '$PWD/l', line: x, create: true}}"
+  converged n1
+  [[ $(kraken label n1 rack=2 2>&1) != *'take away'* ]]
+  says 'n1: this may take away instances of files/f;' kraken label n1 tier=typo --plan
+  says 'instances of files/f, services/web;' kraken delete profile/web --plan
+  says 'instances of files/f, services/web;' kraken label n1 role=typo
+}
+
 # Only the node knew the instance of a mistyped item.
 rollback_of_gone_instances() {
   local before
