@@ -78,6 +78,11 @@ async fn a_write_warns_if_it_may_stop_or_remove_instances() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_take_a_relabelled_node_for_deleted() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "wait_for_relabelled_nodes").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
 }

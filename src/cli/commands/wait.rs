@@ -2,7 +2,7 @@
 //! that of a node only once its agent has confirmed it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
 };
 
@@ -154,9 +154,10 @@ impl Args {
         let what = format!("{kind}s {}", self.r#for.done());
         let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
         let (mut standing, mut doubts) = (None::<Standing>, BTreeMap::new());
+        let mut seen = BTreeSet::new();
         while Instant::now() < deadline {
-            let (begun, total) = (Instant::now(), standing.as_ref().map_or(0, |it| it.total));
-            let now = timeout_at(deadline, self.look(&client, &kind, &nodes, total)).await;
+            let begun = Instant::now();
+            let now = timeout_at(deadline, self.look(&client, &kind, &nodes, &mut seen)).await;
             let Some(mut now) = now.ok().transpose()? else { break };
             if now.is_done() && is_confirmed {
                 progress.detail(&what, now.done, now.total, "");
@@ -169,6 +170,9 @@ impl Args {
             if now.is_done() {
                 if doubts.is_empty() {
                     deadline = deadline.max(Instant::now() + PROBE_MAX);
+                } else if standing.as_ref().is_some_and(|it| it.total != now.total) {
+                    // The unconfirmed nodes may have left the selector.
+                    doubts.clear();
                 }
                 let rest = timeout_at(deadline, unconfirmed(&client, &nodes, &doubts)).await;
                 let Some(rest) = rest.ok().transpose()? else { break };
@@ -190,22 +194,30 @@ impl Args {
         Err(standing.map_or_else(|| self.no_answer(), |it| self.timed_out(&kind, &it)))
     }
 
-    /// Polls how far the objects are. `before` is their earlier number.
+    /// Polls how far the objects are. `seen` collects the uids of those that are to be deleted.
     async fn look(
         &self,
         client: &Client,
         kind: &str,
         nodes: &Objects,
-        before: usize,
+        seen: &mut BTreeSet<String>,
     ) -> Result<Standing, Failure> {
         let mut found =
             client.get_fields(kind, &Objects::listed(Some(nodes)), Some(FIELDS)).await?;
         if kind == CLUSTER && self.r#for == Condition::Converged {
             include_servers(client, &mut found.items).await?;
         }
+        if self.r#for == Condition::Deleted && nodes.names().is_none() {
+            seen.extend(found.items.iter().map(|it| it.uid.clone()));
+            if found.items.is_empty() && !seen.is_empty() {
+                // They may only have lost their labels.
+                found = client.get_fields(kind, &Objects::listed(None), Some(FIELDS)).await?;
+                found.items.retain(|it| seen.contains(&it.uid));
+            }
+        }
         let mut standing = Standing::of(&found.items, |node| self.r#for.holds(node));
         if self.r#for == Condition::Deleted {
-            standing.gone(nodes.names().map_or(before, <[_]>::len));
+            standing.gone(nodes.names().map_or(seen.len(), <[_]>::len));
         } else {
             nodes.require(client, kind, &found).await?;
             nodes.require_any(kind, &found.items)?;

@@ -570,6 +570,17 @@ failed_module() {
   PATIENCE=150 converged n1
 }
 
+wait_for_relabelled_nodes() {
+  local waiting
+  kraken label n1 role=web
+  exits 3 'only 0 of 1' bash -o pipefail -c \
+    'kraken wait -l role=web --for deleted --timeout 8s 2>&1 | tee waited' &
+  waiting=$!
+  soon grep '0 of 1' waited
+  kraken label n1 role=other
+  wait $waiting
+}
+
 rollback_of_unknown_nodes() {
   local before
   before=$(revision)
