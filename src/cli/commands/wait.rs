@@ -317,10 +317,10 @@ mod tests {
         let client = Client::new(&[format!("http://{}", listener.local_addr().unwrap())]).unwrap();
         let silent = |nodes: &str| BTreeMap::from([("silent".to_owned(), nodes.to_owned())]);
         let nodes = Objects::new(None, Some("@role=web".parse().unwrap())).unwrap();
-        let earlier = silent("n[1-2]");
+        let (earlier, expected) = (silent("n[1-2]"), silent("n1"));
         tokio::select! {
             () = member(listener) => panic!("the member has ended"),
-            rest = unconfirmed(&client, &nodes, &earlier) => assert_eq!(rest.unwrap(), silent("n1")),
+            rest = unconfirmed(&client, &nodes, &earlier) => assert_eq!(rest.unwrap(), expected),
         }
     }
 

@@ -237,8 +237,8 @@ fn describe_undone(Record { revision, author, paths, more_paths, .. }: &Record) 
     format!("this takes back revision {revision} by {author}: {}{more}", paths.join(", "))
 }
 
-/// The resources that these objects have declared and dropped again since a revision, with warnings.
-/// Beyond the history there are none, which must not prevent an undo.
+/// The resources that these objects have declared and dropped again since a revision, with
+/// warnings. Beyond the history there are none, which must not prevent an undo.
 async fn dropped_since(
     call: &Call,
     to: Revision,
