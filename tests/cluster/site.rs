@@ -83,6 +83,11 @@ async fn wait_does_not_take_a_relabelled_node_for_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_revert_says_that_it_leaves_what_a_correction_has_taken_away() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "revert_after_a_correction").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
 }

@@ -75,6 +75,21 @@ overtaken_rollback_of_a_path() {
   says 'n1: it has not confirmed an earlier undo*restores files/f' one g good
 }
 
+revert_after_a_correction() {
+  one() { evaluated 'priority: 0' "files: {$1: {path: '$PWD/$1', content: new}}"; soon grep new "$1"; }
+  kraken label 'n[1-2]' role=web
+  echo old | tee typo >good
+  kraken apply -f - <<<"{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 10m,
+    onFailure: revert, check: [test, '!', -e, $PWD/fail]}}"
+  one typo
+  one good
+  touch fail
+  soon says 'reverted*except for any resources that a correction' kraken rollout status
+  rm fail
+  kraken rollout undo
+  for file in typo good; do soon grep -x old $file; done
+}
+
 warnings_of_leaving_instances() {
   kraken label n1 role=web tier=a rack=1
   evaluated 'priority: 0' "services: {web: {when: 'true', command: sleep, args: ['600']}},

@@ -181,6 +181,11 @@ impl History {
     }
 
     /// The record of a write, or of its latest correction.
+    /// Whether a write has been merged with its corrections.
+    pub(super) fn is_corrected(&self, write: Revision) -> bool {
+        self.0.iter().filter(|it| it.write == write).count() > 1
+    }
+
     fn latest(&mut self, write: Revision) -> Option<&mut Record> {
         self.0.iter_mut().rev().find(|it| it.write == write)
     }

@@ -27,7 +27,13 @@ impl StagedChange {
         let what = if !self.reverted.is_empty() {
             let nodes = nodeset::fold(self.reverted.keys().map(Name::as_str));
             let is_undo = self.units.iter().any(|it| resource::is_undo_path(it.0.as_str()));
-            let kept = if is_undo { ", where undeclared resources stay restored" } else { "" };
+            let kept = if is_undo {
+                ", where undeclared resources stay restored"
+            } else if rollout.history.is_corrected(self.write) {
+                ", except for any resources that a correction has taken away"
+            } else {
+                ""
+            };
             format!(
                 "was reverted after it failed on {nodes}{beside}{kept}; correct, undo or retry it"
             )
