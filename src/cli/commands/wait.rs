@@ -22,6 +22,7 @@ use crate::{
     exit::{Exit, Failure},
     remote::{
         fleet::{is_attached, is_converged, patient},
+        nodes::Nodes,
         objects::Objects,
         standing::Standing,
     },
@@ -131,9 +132,7 @@ async fn unconfirmed(
             result => return Ok(result?.unconfirmed),
         }
     }
-    let listed = Objects::listed(Some(nodes));
-    let all = listed.names.map(TargetsQuery::Names).or(listed.selector.map(TargetsQuery::Selector));
-    match client.probe(&all.unwrap_or(TargetsQuery::All)).await {
+    match client.probe(&nodes.which().map_or(TargetsQuery::All, Nodes::targets)).await {
         // An older member cannot ask.
         Err(error) if matches!(error.code(), Some("no_such_route" | "forbidden")) => {
             Ok(BTreeMap::new())
@@ -301,7 +300,7 @@ mod tests {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = [0; 2_048];
             let count = stream.read(&mut request).await.unwrap();
-            let (status, body) = if String::from_utf8_lossy(&request[..count]).contains("names=") {
+            let (status, body) = if String::from_utf8_lossy(&request[..count]).contains("names=n") {
                 (404, json!({ "status": 404, "code": "no_such_object", "title": "", "detail": "" }))
             } else {
                 (200, json!({ "unconfirmed": { "silent": "n1" } }))

@@ -94,7 +94,7 @@ warnings_of_leaving_instances() {
   kraken label n1 role=web tier=a rack=1
   evaluated 'priority: 0' "services: {web: {when: 'true', command: sleep, args: ['600']}},
     files: {f: {when: 'node.labels.tier == \"a\"', path: '$PWD/f', content: x}},
-    lines: {kept: {forEach: [1], path: '$PWD/l', line: x, create: true}}"
+    lines: {kept: {forEach: [1], path: '$PWD/l', match: ^x, line: x, create: true}}"
   converged n1
   [[ $(kraken label n1 rack=2 2>&1) != *'take away'* ]]
   says 'n1: this may take away instances of files/f;' kraken label n1 tier=typo --plan
