@@ -180,12 +180,12 @@ impl History {
         self.0.iter().any(|it| it.write == write && it.is_urgent && it.ending != Ending::Undone)
     }
 
-    /// The record of a write, or of its latest correction.
     /// Whether a write has been merged with its corrections.
     pub(super) fn is_corrected(&self, write: Revision) -> bool {
         self.0.iter().filter(|it| it.write == write).count() > 1
     }
 
+    /// The record of a write, or of its latest correction.
     fn latest(&mut self, write: Revision) -> Option<&mut Record> {
         self.0.iter_mut().rev().find(|it| it.write == write)
     }

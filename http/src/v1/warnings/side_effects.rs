@@ -3,7 +3,9 @@
 use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use kraken_engine::model::{
-    batch, expression, inherit,
+    batch, expression,
+    id::Name,
+    inherit,
     manifest::NODE_KIND,
     object::Object,
     resource::{self, OnLeave},
@@ -92,8 +94,9 @@ fn departing_instances(write: &Write<'_>, report: &mut Report) {
         else {
             continue;
         };
-        let changed = old.labels.iter().filter(|it| new.labels.get(it.0) != Some(it.1));
-        let labels: Vec<&str> = changed.map(|it| it.0.as_str()).collect();
+        let keys = old.labels.keys().chain(new.labels.keys());
+        let changed = keys.filter(|it| old.labels.get(*it) != new.labels.get(*it));
+        let labels: Vec<&str> = changed.map(Name::as_str).collect();
         let has_own = old.cfg.iter().any(|(path, value)| {
             resource::split(path.as_str()).is_some_and(|it| expression::is_dynamic(it.1, value))
         });
