@@ -401,7 +401,17 @@ impl Ledger {
             .or_else(|| index.entries.get(&format!("/{rest}")).filter(|_| rest.contains('/')));
         let found: Vec<&Entry> = exact.map_or_else(|| index.of_name(rest).collect(), |it| vec![it]);
         match found.as_slice() {
-            [] => Err(format!("nothing is saved of {reference}")),
+            [] => {
+                let prefix = [rest, resource::TREE_SEPARATOR].concat();
+                let parts = index.entries.values().filter(|it| it.name.starts_with(&prefix));
+                let parts: Vec<&str> = parts.map(|it| it.identity.as_str()).collect();
+                Err(match parts.join(", ") {
+                    all if all.is_empty() => format!("nothing is saved of {reference}"),
+                    all => {
+                        format!("{reference} has managed {all:.4096}; name one in place of {rest}")
+                    }
+                })
+            }
             [one] => Ok(Claim {
                 name: one.name.clone(),
                 identity: one.identity.clone(),
