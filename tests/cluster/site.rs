@@ -88,6 +88,11 @@ async fn a_revert_says_that_it_leaves_what_a_correction_has_taken_away() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_warns_of_the_instances_of_a_corrected_label() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_past_a_corrected_label").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_names_the_nodes_that_do_not_exist() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_unknown_nodes").await
 }

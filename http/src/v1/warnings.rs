@@ -29,10 +29,7 @@ use std::collections::BTreeSet;
 
 use kraken_engine::{
     model::{data::Tag, dsc::Dsc, object::Object, resource, state::State},
-    store::{
-        Store,
-        history::{Interim, Past},
-    },
+    store::Store,
 };
 
 use self::report::Report;
@@ -196,17 +193,15 @@ pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<
 /// The warnings of an undo about resources that have left before it: those with `onLeave: KEEP`,
 /// instances, and those that a rollback to an earlier revision may have restored.
 pub(crate) fn of_interim(
-    interim: &Interim,
-    past: &Past,
-    store: &Store,
     kept: &BTreeSet<String>,
+    gone: &BTreeSet<String>,
+    has_overshot: bool,
 ) -> Vec<String> {
-    let gone = interim.gone_instances(past, store);
     let gone = (!gone.is_empty()).then(|| {
         format!(
-            "this does not restore instances of {} that an earlier write has taken away; \
-             `kraken resource restore NODE RESOURCE` brings back an original",
-            report::list(&gone)
+            "{} may have had other instances meanwhile, which this does not restore; \
+             `kraken resource saved NODE RESOURCE` finds their originals",
+            report::list(gone)
         )
     });
     let list = report::list(kept.iter().map(String::as_str));
@@ -218,10 +213,7 @@ pub(crate) fn of_interim(
     });
     let overshot = "an earlier rollback went further back; undeclared resources that it has already \
                     restored stay so, and `kraken resource saved` lists their versions";
-    kept.into_iter()
-        .chain(gone)
-        .chain(interim.has_overshot().then(|| overshot.to_owned()))
-        .collect()
+    kept.into_iter().chain(gone).chain(has_overshot.then(|| overshot.to_owned())).collect()
 }
 
 /// The warnings that `why` shows for an object.

@@ -92,12 +92,13 @@ revert_after_a_correction() {
 
 warnings_of_leaving_instances() {
   kraken label n1 role=web tier=a rack=1
-  evaluated 'priority: 0' "services: {web: {when: 'true', command: sleep, args: ['600']}},
+  evaluated 'priority: 0' "services: {web: {when: 'node.labels.maint is not defined', command: sleep, args: ['600']}},
     files: {f: {when: 'node.labels.tier == \"a\"', path: '$PWD/f', content: x}},
     lines: {kept: {forEach: [1], path: '$PWD/l', match: ^x, line: x, create: true}}"
   converged n1
   [[ $(kraken label n1 rack=2 2>&1) != *'take away'* ]]
   says 'n1: this may take away instances of files/f;' kraken label n1 tier=typo --plan
+  says 'n1: this may take away instances of services/web;' kraken label n1 maint=yes --plan
   says 'instances of files/f, services/web;' kraken delete profile/web --plan
   says 'instances of files/f, services/web;' kraken label n1 role=typo
 }
@@ -118,11 +119,26 @@ rollback_of_gone_instances() {
   items one,typo
   [[ $(kraken rollback "$before" --all --plan 2>&1) != *'does not restore'* ]]
   items one,good
-  says 'does not restore instances of files/f' kraken rollback "$before" --all --plan
-  says 'does not restore instances of files/f' kraken rollback "$before" --all
+  says 'files/f may have had other instances' kraken rollback "$before" --all --plan
+  says 'files/f may have had other instances' kraken rollback "$before" --all
   converged n1
+  fails "files/f has managed*$PWD/typo" kraken resource saved n1 files/f
   kraken resource restore n1 "files$PWD/typo"
   grep -x old typo
+}
+
+# The mistyped label is older than the resource that reads it.
+rollback_past_a_corrected_label() {
+  local start before
+  start=$(revision)
+  kraken label n1 role=web tier=typo
+  before=$(revision)
+  evaluated 'expressions: true' "files: {f: {forEach: '[node.labels.tier]', path: '$PWD/{{ item }}', content: new}}"
+  kraken label n1 build=1
+  kraken label n1 build=2
+  [[ $(kraken rollback "$start" --all --plan 2>&1) != *'does not restore'* ]]
+  kraken label n1 tier=good
+  says 'files/f may have had other instances' kraken rollback "$before" --all --plan
 }
 
 # The undo of a reverted rollback leaves only a mark for the waiting node.

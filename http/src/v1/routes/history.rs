@@ -405,7 +405,8 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         };
         let (past, interim) = time.interim(to, wanted)?;
         let (former, kept) = interim.former(&past, &time.store, wanted);
-        let mut warnings = warnings::of_interim(&interim, &past, &time.store, &kept);
+        let gone = interim.gone_instances(&past, &time.store, wanted);
+        let mut warnings = warnings::of_interim(&kept, &gone, interim.has_overshot());
         warnings.extend(unknown_nodes(&targets, &past, &time.store)?);
         let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, warnings));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {

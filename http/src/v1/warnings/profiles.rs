@@ -131,7 +131,7 @@ pub(super) fn overtaken_undo(write: &Write<'_>, report: &mut Report) {
         if !names.is_empty() {
             let text = format!(
                 "it has not confirmed an earlier undo, which after this write no longer restores \
-                 {}; `kraken resource restore NODE RESOURCE` brings back an original",
+                 {}; `kraken resource saved NODE RESOURCE` finds the originals",
                 super::report::list(&*names)
             );
             report.object(&new.key, text);

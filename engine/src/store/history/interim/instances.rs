@@ -1,11 +1,19 @@
-//! Finds the prototypes that may have had other instances since a revision. Only nodes knew those,
-//! so a rollback cannot restore them, and warns instead.
+//! Finds the prototypes that may have had other instances since a revision: those of which more
+//! than one write has changed the declaration or an input. Only nodes knew these instances, so an
+//! undo cannot restore them, and warns instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Enforced, Interim};
 use crate::{
-    model::{expression, inherit, object::ObjectRef, resource, schema::Schema, state::State},
+    model::{
+        expression,
+        id::{Name, Revision},
+        inherit,
+        object::{Object, ObjectRef},
+        schema::Schema,
+        state::State,
+    },
     store::{Store, history::Past},
 };
 
@@ -19,74 +27,151 @@ pub(super) fn shape(schema: &Schema, cfg: &State, prefix: &str) -> Shape {
         [expression::WHEN, expression::FOR_EACH].contains(&key)
             || of.and_then(|it| it.setting_at(key)).is_some_and(|it| it.identity)
     };
-    let settings = cfg.below(prefix);
-    settings
-        .map(|(key, it)| {
-            (key.to_owned(), if decides(key) { it.to_string() } else { String::new() })
-        })
-        .collect()
+    let text = |key: &str, value: String| if decides(key) { value } else { String::new() };
+    cfg.below(prefix).map(|(key, it)| (key.to_owned(), text(key, it.to_string()))).collect()
 }
 
-/// What expressions can read of a version, and both `ends` have with another value: the names of
-/// variables, and `labels`.
-fn passing_inputs<'a>(version: &'a Enforced, ends: &'a [Enforced; 2]) -> BTreeSet<&'a str> {
-    let names = ends.iter().chain([version]).flat_map(|it| it.vars.keys());
-    let names =
-        names.filter(|name| ends.iter().all(|it| it.vars.get(*name) != version.vars.get(*name)));
-    let labels = ends.iter().all(|it| it.labels != version.labels).then_some("labels");
-    names.map(String::as_str).chain(labels).collect()
+/// One write to a node or a profile.
+struct Edit<'a> {
+    revision: Revision,
+    /// Whether the undo takes it back.
+    is_undone: bool,
+    old: &'a Enforced,
+    new: &'a Enforced,
+    vars: Vec<&'a str>,
+    labels: Vec<&'a str>,
 }
 
-/// The prototypes of a version that both `ends` have in another shape, or not at all.
-fn passing_prototypes<'a>(version: &'a Enforced, ends: &[Enforced; 2]) -> Vec<&'a str> {
-    let has_same = |end: &Enforced, prefix: &str| {
-        end.selector == version.selector
-            && end.prototypes.get(prefix) == version.prototypes.get(prefix)
-    };
-    let mut all: Vec<&str> = version.prototypes.keys().map(String::as_str).collect();
-    all.retain(|prefix| !ends.iter().any(|it| has_same(it, prefix)));
-    // The store leaves a key to the node while it is a prototype.
-    let [then, now] = ends;
-    let plain = resource::prefixes(&version.outlines).into_iter();
-    all.extend(
-        plain
-            .filter(|it| then.prototypes.contains_key(*it) && !resource::exists(&now.outlines, it)),
-    );
-    all
+/// The keys whose values differ.
+fn changed<'a, K: Ord, V: PartialEq>(
+    old: &'a BTreeMap<K, V>,
+    new: &'a BTreeMap<K, V>,
+) -> impl Iterator<Item = &'a K> {
+    old.keys().chain(new.keys()).filter(|it| old.get(it) != new.get(it))
+}
+
+/// Whether an expression has a name as a whole word, other than as a field of `node`.
+fn names(text: &str, name: &str) -> bool {
+    let is_word = |it: char| it.is_alphanumeric() || it == '_';
+    text.match_indices(name).any(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + name.len()..]);
+        !before.ends_with(is_word) && !after.starts_with(is_word) && !before.ends_with("node.")
+    })
+}
+
+/// One prototype, in all versions of the objects that declare it.
+struct Prototype<'a> {
+    prefix: &'a str,
+    profiles: Vec<&'a Enforced>,
+    /// Its shapes, and the values of the variables that it reads.
+    text: String,
+}
+
+impl<'a> Prototype<'a> {
+    fn new(prefix: &'a str, versions: &[&'a Enforced]) -> Self {
+        let mut profiles = versions.to_vec();
+        profiles.retain(|it| it.prototypes.contains_key(prefix));
+        let shapes = profiles.iter().flat_map(|it| it.prototypes[prefix].values());
+        let mut text = shapes.fold(String::new(), |all, it| all + " " + it);
+        let mut vars: BTreeSet<_> = versions.iter().flat_map(|it| &it.vars).collect();
+        while let Some(var) = vars.iter().copied().find(|it| names(&text, it.0)) {
+            vars.remove(&var);
+            text = text + " " + var.1;
+        }
+        Self { prefix, profiles, text }
+    }
+
+    fn selects(&self, node: &Enforced) -> bool {
+        self.profiles.iter().any(|it| it.selects(&node.labels))
+    }
+
+    fn is_changed_by(&self, edit: &Edit<'_>) -> bool {
+        let [old, new] = [edit.old, edit.new].map(|it| it.prototypes.get(self.prefix));
+        old != new
+            || new.is_some() && edit.old.selector != edit.new.selector
+            // The store leaves a key to the node while it is a prototype.
+            || !edit.old.outlines.below(self.prefix).eq(edit.new.outlines.below(self.prefix))
+            || edit.vars.iter().any(|it| names(&self.text, it))
+            || self.text.contains("labels") && edit.labels.iter().any(|it| names(&self.text, it))
+    }
+
+    /// Whether a node may have had it in another state than at both ends. `begin` is the write that
+    /// has first declared it, if any.
+    fn has_passed(&self, begin: Option<Revision>, shared: &[&Edit<'_>], own: &[Edit<'_>]) -> bool {
+        let is_moved = |it: &Edit<'_>| self.selects(it.old) != self.selects(it.new);
+        let first = own.first().filter(|it| !self.selects(it.old));
+        let selected = first.map(|_| own.iter().find(|it| is_moved(it)).map(|it| it.revision));
+        if selected == Some(None) {
+            return false;
+        }
+        let own = own.iter().filter(|it| is_moved(it) || self.is_changed_by(it));
+        let begin = begin.max(selected.flatten());
+        let edits: Vec<_> =
+            shared.iter().copied().chain(own).filter(|it| Some(it.revision) >= begin).collect();
+        edits.iter().any(|it| it.is_undone)
+            && edits.iter().any(|it| it.revision != edits[0].revision)
+    }
 }
 
 impl Interim {
+    /// The writes to an object between its `ends`, oldest first.
+    fn edits<'a>(
+        &'a self,
+        (key, [then, now]): &'a (&ObjectRef, [Enforced; 2]),
+        store: &Store,
+        wanted: impl Fn(&Object) -> bool,
+    ) -> Vec<Edit<'a>> {
+        let object = store.find(key);
+        let between = self.versions.get(*key).into_iter().flatten().map(|it| (it.0, &it.1));
+        let last = (object.map_or(store.revision(), |it| it.revision), now);
+        let (mut old, mut edits) = (then, Vec::new());
+        for (revision, new) in between.chain([last]) {
+            edits.extend((old != new).then(|| Edit {
+                revision,
+                is_undone: object.is_none_or(|it| wanted(it)),
+                old,
+                new,
+                vars: changed(&old.vars, &new.vars).map(String::as_str).collect(),
+                labels: changed(&old.labels, &new.labels).map(Name::as_str).collect(),
+            }));
+            old = new;
+        }
+        edits
+    }
+
     /// The prototypes whose instances may have come and gone since `past`, as `TYPE/NAME`.
-    pub fn gone_instances(&self, past: &Past, store: &Store) -> BTreeSet<String> {
-        let ends =
-            |key: &ObjectRef| Enforced::ends(past, store, key).map(Option::unwrap_or_default);
-        let objects: Vec<_> = self.versions.keys().map(|it| (it, ends(it))).collect();
-        let profiles: Vec<_> =
-            store.of_kind(inherit::PROFILE_KIND).flat_map(|it| ends(&it.key)).collect();
-        let (mut found, mut inputs) = (BTreeSet::new(), BTreeSet::new());
-        for (key, ends) in &objects {
-            for version in self.between(key) {
-                found.extend(passing_prototypes(version, ends));
-                inputs.extend(passing_inputs(version, ends));
-                let passed = profiles.iter().filter(|profile| {
-                    key.is_node()
-                        && profile.selects(&version.labels)
-                        && !ends.iter().any(|it| profile.selects(&it.labels))
-                });
-                found.extend(passed.flat_map(|it| it.prototypes.keys()).map(String::as_str));
-            }
-        }
-        let reads = |inputs: &BTreeSet<&str>, text: &str| inputs.iter().any(|it| text.contains(it));
-        // A variable may be defined by another.
-        let vars = || profiles.iter().flat_map(|it| &it.vars);
-        while let Some((name, _)) =
-            vars().find(|it| !inputs.contains(&**it.0) && reads(&inputs, it.1))
-        {
-            inputs.insert(name);
-        }
-        let prototypes = profiles.iter().flat_map(|it| &it.prototypes);
-        let readers = prototypes.filter(|it| it.1.values().any(|it| reads(&inputs, it)));
-        found.extend(readers.map(|it| it.0.as_str()));
+    pub fn gone_instances(
+        &self,
+        past: &Past,
+        store: &Store,
+        wanted: impl Fn(&Object) -> bool,
+    ) -> BTreeSet<String> {
+        let keys = past.changed().filter(|it| it.is_node() || store.catalog().is_profile(&it.kind));
+        let keys: BTreeSet<_> =
+            keys.chain(store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key)).collect();
+        let ends = |key| (key, Enforced::ends(past, store, key).map(Option::unwrap_or_default));
+        let (nodes, profiles): (Vec<_>, Vec<_>) =
+            keys.into_iter().map(ends).partition(|it| it.0.is_node());
+        let of_nodes = nodes.iter().flat_map(|it| self.between(it.0).chain(&it.1));
+        let of_profiles = profiles.iter().flat_map(|it| self.between(it.0).chain(&it.1));
+        let versions: Vec<_> =
+            of_profiles.chain(of_nodes.filter(|it| !it.prototypes.is_empty())).collect();
+        let shared: Vec<_> =
+            profiles.iter().flat_map(|it| self.edits(it, store, &wanted)).collect();
+        let mut own: Vec<_> = nodes.iter().map(|it| self.edits(it, store, &wanted)).collect();
+        own.retain(|it| !it.is_empty());
+        // One more stands for all nodes that have not changed.
+        own.push(Vec::new());
+        let mut found: BTreeSet<&String> =
+            versions.iter().flat_map(|it| it.prototypes.keys()).collect();
+        found.retain(|prefix| {
+            let prototype = Prototype::new(prefix, &versions);
+            let shared: Vec<_> = shared.iter().filter(|it| prototype.is_changed_by(it)).collect();
+            let declared = shared.iter().filter(|it| it.new.prototypes.contains_key(*prefix));
+            let is_new = profiles.iter().all(|it| !it.1[0].prototypes.contains_key(*prefix));
+            let begin = declared.map(|it| it.revision).min().filter(|_| is_new);
+            own.iter().any(|it| prototype.has_passed(begin, &shared, it))
+        });
         found.into_iter().map(|it| it.trim_matches('/').to_owned()).collect()
     }
 }

@@ -251,7 +251,8 @@ async fn dropped_since(
         let wanted = |it: &Object| written.contains(&it.key);
         let (past, interim) = time.interim(to, wanted)?;
         let (former, kept) = interim.former(&past, &time.store, wanted);
-        Ok((former, warnings::of_interim(&interim, &past, &time.store, &kept)))
+        let gone = interim.gone_instances(&past, &time.store, wanted);
+        Ok((former, warnings::of_interim(&kept, &gone, interim.has_overshot())))
     };
     time.offload(find).await?
 }
