@@ -137,7 +137,12 @@ rollback_past_a_corrected_label() {
   kraken label n1 build=1
   kraken label n1 build=2
   [[ $(kraken rollback "$start" --all --plan 2>&1) != *'does not restore'* ]]
+  start=$(revision)
   kraken label n1 tier=good
+  says 'files/f may have had other instances' kraken rollback "$before" --all --plan
+  # A node that gets both rollbacks at once does not see the mistyped label again.
+  kraken freeze n1
+  kraken rollback "$start" --all
   says 'files/f may have had other instances' kraken rollback "$before" --all --plan
 }
 

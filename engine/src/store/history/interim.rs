@@ -28,6 +28,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct Interim {
     versions: BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>,
+    /// The versions that an undo in between has taken back. A node may not have got that undo yet.
+    withdrawn: BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>,
     /// The objects of the rollbacks in between that went further back.
     overshot: BTreeSet<Uid>,
 }
@@ -231,7 +233,11 @@ impl Interim {
                 Some(to) => revision <= to,
                 None => before.is_none_or(|it| revision < it.revision),
             };
-            self.versions.entry(key.clone()).or_default().retain(|it| stays(it.0));
+            let withdrawn = self.withdrawn.entry(key.clone()).or_default();
+            let versions = self.versions.entry(key.clone()).or_default();
+            withdrawn.extend(versions.extract_if(.., |it| !stays(it.0)));
+            // An undo that went as far back has given its own warning.
+            withdrawn.retain(|_| undone.to.is_none_or(|to| to > since));
         }
     }
 

@@ -122,10 +122,11 @@ impl Interim {
         wanted: impl Fn(&Object) -> bool,
     ) -> Vec<Edit<'a>> {
         let object = store.find(key);
-        let between = self.versions.get(*key).into_iter().flatten().map(|it| (it.0, &it.1));
+        let between = [&self.versions, &self.withdrawn].map(|it| it.get(*key)).into_iter();
+        let between: BTreeMap<_, _> = between.flatten().flatten().map(|it| (it.0, &it.1)).collect();
         let last = (object.map_or(store.revision(), |it| it.revision), now);
         let (mut old, mut edits) = (then, Vec::new());
-        for (revision, new) in between.chain([last]) {
+        for (revision, new) in between.into_iter().chain([last]) {
             edits.extend((old != new).then(|| Edit {
                 revision,
                 is_undone: object.is_none_or(|it| wanted(it)),
