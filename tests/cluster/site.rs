@@ -401,6 +401,11 @@ async fn a_fix_for_the_canary_alone_does_not_end_its_failure() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fix_right_after_the_canarys_failure_does_not_hide_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "prompt_local_fix").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_revert_keeps_a_later_write_that_is_done() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "late_revert").await
 }

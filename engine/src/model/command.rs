@@ -339,6 +339,22 @@ pub struct Former {
     pub resources: State,
 }
 
+impl Op {
+    /// The kind of its objects, if it names one.
+    pub fn kind(&self) -> Option<&Name> {
+        match self {
+            Self::Put { object, .. } | Self::Delete { object, .. } | Self::Own { object, .. } => {
+                Some(&object.kind)
+            }
+            Self::Merge { target, .. } | Self::Label { target, .. } => match target {
+                Target::One(object) => Some(&object.kind),
+                Target::Matching { kind, .. } => Some(kind),
+            },
+            Self::Remove { .. } | Self::Release { .. } | Self::Now | Self::Undo { .. } => None,
+        }
+    }
+}
+
 /// The objects of one operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {

@@ -197,6 +197,12 @@ impl Store {
         &self.staging
     }
 
+    /// Whether some nodes have a staged change for which others wait.
+    pub fn has_canaries(&self) -> bool {
+        let mut changes = self.staging().changes();
+        changes.any(|it| it.is_staged() && !it.trials.is_empty() && !it.waiting.is_empty())
+    }
+
     /// The policies with `scope: all`.
     pub fn staging_policies(&self) -> impl Iterator<Item = &Policy> {
         self.rules.policies().filter(|policy| policy.limits.staged.is_some())

@@ -902,6 +902,17 @@ local_fix() {
   holds n3 conf good
 }
 
+# A script fixes the canary as soon as it fails, before the leader has committed the failure.
+prompt_local_fix() {
+  staged 'canary: 1 1h'
+  app bad 'test -n "$FIXED" && exec sleep 300; until [ -e '"$PWD"'/fail ]; do sleep 0.1; done; exit 1'
+  soon holds n1 conf bad
+  touch fail
+  timeout 90 bash -c 'until curl -fsS "$URL/v1/rollouts" | grep -q Stopped; do :; done'
+  kraken set n1 services/app/env/FIXED=yes
+  soon says 'Stopped*n1: *after a write that other nodes do not get' kraken rollout status
+}
+
 late_revert() {
   staged 'canary: 1 pause, onFailure: revert'
   app bad "until test -e $PWD/crash; do sleep 0.2; done; exit 1"

@@ -10,13 +10,13 @@ use kraken_engine::{
         Facts, Overview, Repetition, Survey, may_unguard, repeated_by, unguarded_by,
     },
     model::{
-        command::{Command, Targets, Txn},
+        command::{Command, Op, Targets, Txn},
         id::{Name, Revision, Uid},
         manifest::NODE_KIND,
         nodeset,
         object::Object,
     },
-    store::{ROLLOUT_LEVEL, Store, staging::Record},
+    store::{ROLLOUT_LEVEL, Store, concerns_others, staging::Record},
 };
 use kraken_types::view::{
     List,
@@ -139,12 +139,27 @@ async fn policy(call: &Call) -> Result<Arc<Object>, Problem> {
     Ok(call.read(Consistency::Linearizable, |store| store.staging_policy(&name).cloned()).await??)
 }
 
-/// Waits until the leader has committed the failures that `rollout status` already shows. An undo,
-/// a retry and a resume act on the committed ones.
-async fn await_verdicts(call: &Call, policy: Uid) -> Result<(), Problem> {
+/// Lets the leader commit a canary's failure before a write reaches that node. Otherwise a fix for
+/// the canary alone would make the change look healthy.
+pub(super) async fn await_verdicts_for(call: &Call, txn: &Txn) -> Result<(), Problem> {
+    if txn.ops.iter().any(may_change_nodes)
+        && call.read(Consistency::Stale, Store::has_canaries).await?
+    {
+        Box::pin(await_verdicts(call, None)).await?;
+    }
+    Ok(())
+}
+
+fn may_change_nodes(op: &Op) -> bool {
+    op.kind().is_some_and(|it| it.as_str() == NODE_KIND || concerns_others(it))
+}
+
+/// Waits until the leader has committed the failures that `rollout status` already shows, for one
+/// policy or for all. Writes act on the committed ones.
+async fn await_verdicts(call: &Call, policy: Option<Uid>) -> Result<(), Problem> {
     let is_due = move |facts: Facts<'_>| {
         let governors = facts.store.governors();
-        let mut own = governors.iter().filter(|it| it.uid == policy);
+        let mut own = governors.iter().filter(|it| policy.is_none_or(|uid| it.uid == uid));
         facts.store.level() >= ROLLOUT_LEVEL
             && own.any(|it| Survey::of(facts, it).has_unrecorded_failure())
     };
@@ -159,7 +174,7 @@ async fn pause(mut call: Call, is_paused: bool) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     if !is_paused {
-        await_verdicts(&call, policy.uid).await?;
+        await_verdicts(&call, Some(policy.uid)).await?;
     }
     let done = call.propose(Command::Pause { policy: policy.key.name.clone(), is_paused }).await?;
     let left = |store: &Store| store.rollout_obstacle(policy.uid, |_| !is_paused);
@@ -173,7 +188,7 @@ async fn retry(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     check_level(&call, "retrying a rollout").await?;
-    await_verdicts(&call, policy.uid).await?;
+    await_verdicts(&call, Some(policy.uid)).await?;
     let is_of_nodes = policy.cfg.text("/kind").is_none_or(|it| it == NODE_KIND);
     let command = match of_steps(&call, &policy).await?.filter(|it| !it.failed.is_empty()) {
         Some(it) if is_of_nodes => {

@@ -151,6 +151,7 @@ impl WriteOptions {
     ) -> Result<Response, Problem> {
         txn = call.admit_txn(txn).await?;
         halt::check(call, &txn).await?;
+        super::rollouts::await_verdicts_for(call, &txn).await?;
         check_hazards(call, &txn, self.now).await?;
         super::images::guard(call, &mut txn).await?;
         self.warnings.extend(if self.now {

@@ -161,7 +161,7 @@ pub(super) async fn undo(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
     let (name, uid) = (policy.key.name.clone(), policy.uid);
-    await_verdicts(&call, uid).await?;
+    await_verdicts(&call, Some(uid)).await?;
     let (overview, suspects, is_held) = with_facts(&call, move |facts| {
         let overview = overviews(facts).find(|it| it.policy == name);
         // Its nodes may wait for another policy that selects them too.
