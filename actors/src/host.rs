@@ -8,6 +8,7 @@
 
 pub mod attempts;
 mod carrying;
+mod freshness;
 pub mod handle;
 mod inspection;
 mod jitter;

@@ -159,7 +159,12 @@ impl Shell {
                     .map_or_else(ShellReply::Failed, |it| ShellReply::Upgrade(Box::new(it))),
                 None => ShellReply::Unreachable("it accepts no upgrade yet".to_owned()),
             },
-            ShellRequest::Status => {
+            ShellRequest::Status | ShellRequest::PolledStatus => {
+                if request == ShellRequest::PolledStatus
+                    && let Err(why) = Box::pin(host.await_polls()).await
+                {
+                    return ShellReply::Failed(why);
+                }
                 let own = |fleet: &Fleet| {
                     ShellReply::status(fleet.node(fleet.me()).and_then(|it| fleet.seen(it.uid)))
                 };
@@ -184,7 +189,10 @@ impl Shell {
         let (sender, reply) = oneshot::channel();
         let is_new = matches!(
             call.request,
-            ShellRequest::Inspect(_) | ShellRequest::Upgrade(_) | ShellRequest::Status
+            ShellRequest::Inspect(_)
+                | ShellRequest::Upgrade(_)
+                | ShellRequest::Status
+                | ShellRequest::PolledStatus
         );
         let understands = |child: &&mut Child| child.level >= RESOURCE_LEVEL || !is_new;
         let registered =

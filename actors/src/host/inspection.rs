@@ -56,9 +56,15 @@ impl HostHandle {
         let inspector = inspector.ok_or("its agent is still starting")?;
         let top = match request {
             Inspection::Compare { prefixes, proposed, is_plan } => {
-                return Ok(Inspected::Compared(
-                    inspector.compare(&prefixes, proposed, is_plan).await,
-                ));
+                let present = proposed.is_none().then(|| inspector.node.clone());
+                let all = inspector.compare(&prefixes, proposed, is_plan).await;
+                let differing = all.iter().filter(|(prefix, comparison)| {
+                    !comparison.is_equal()
+                        && present.as_ref().is_some_and(|it| resource::is_enforced(&it.cfg, prefix))
+                });
+                let types = differing.map(|it| resource::type_name(it.0).to_owned()).collect();
+                self.outdate(types).await;
+                return Ok(Inspected::Compared(all));
             }
             Inspection::List(ref it)
             | Inspection::Read(ref it, _)

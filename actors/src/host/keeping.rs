@@ -130,7 +130,7 @@ impl ModuleHost {
         // What it observes for other objects, as their parent or their host, must not wait.
         let is_for_node = self.shared.objects().len() == 1
             || slot.looks.iter().all(|it| (it.0.as_str(), it.1) == (NODE_KIND, Looker::Host));
-        let is_slow = is_for_node && node.is_some_and(|it| slot.is_unused_or_quiet(&it));
+        let is_slow = is_for_node && node.as_ref().is_some_and(|it| slot.is_unused_or_quiet(it));
         let objects = if slot.polls.begin(now, is_slow || slot.has_no_workloads(now)) {
             let all = self.shared.objects().looked_at(&slot.looks);
             slot.empty_since = all.is_empty().then(|| slot.empty_since.unwrap_or(now));
@@ -138,6 +138,10 @@ impl ModuleHost {
         } else {
             self.shared.objects().looked_at_of(&slot.looks, &hinted)
         };
+        let is_own = node.is_some_and(|node| objects.iter().any(|it| it.uid == node.uid));
+        if is_own {
+            slot.polls.begin_own(now);
+        }
         let looking = look(running.poll.clone(), Poll { objects }, slot.ends.lost.clone());
         let generation = slot.supervision.generation();
         let name = name.clone();
@@ -147,6 +151,9 @@ impl ModuleHost {
             if let Some(slot) = host.slots.get_mut(&name)
                 && slot.supervision.generation() == generation
             {
+                if is_own && conduct == Conduct::Answered {
+                    slot.polls.answered_own(now);
+                }
                 slot.polls.ended(now);
             }
         });

@@ -4,7 +4,7 @@
 //! All modules of a node count their intervals from the same moment, so that an idle agent wakes
 //! once for several of them. Each node has a slightly different pace, so that nodes drift apart.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use kraken_engine::model::time::{Millis, whole_ms};
 
@@ -13,6 +13,12 @@ pub const POLL_GAP: Duration = Duration::from_millis(50);
 
 /// How many times longer the interval is if a module has nothing to observe, or is to be quiet.
 const SLOW_TIMES: u64 = 60;
+/// How long a poll's reports may take to reach the status of their node, in milliseconds.
+const SETTLE_MS: u64 = 200;
+/// How much longer than its interval a poll's result counts as current, in milliseconds.
+const GRACE_MS: u64 = 1_000;
+/// How long that is at most once the next poll has begun, in milliseconds. That one may hang.
+const RUNNING_MS: u64 = 10_000;
 
 /// The looks of one module.
 #[derive(Debug, Clone)]
@@ -23,6 +29,10 @@ pub(crate) struct Polls {
     phase: Phase,
     /// When it is to look at everything again.
     whole_at: Millis,
+    /// While the status of its node reflects a recent poll.
+    current: Range<Millis>,
+    /// How many polls had begun when their results were found to be outdated.
+    outdated: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +52,8 @@ impl Polls {
         // From 90 to 100 % of the interval. That is exact for whole seconds, so they stay in step.
         let every_ms = whole_ms(every) - whole_ms(every).saturating_mul(seed % 101) / 1_000;
         let every_ms = (every_ms > 0).then_some(every_ms);
-        Self { every_ms, origin, count: 0, phase: Phase::Off, whole_at: Millis::NEVER }
+        let (phase, whole_at, current) = (Phase::Off, Millis::NEVER, Millis::ZERO..Millis::ZERO);
+        Self { every_ms, origin, count: 0, phase, whole_at, current, outdated: 0 }
     }
 
     /// The module runs now: it looks at once.
@@ -96,6 +107,36 @@ impl Polls {
         if let Phase::Looking { next } = self.phase {
             self.phase = Phase::Idle { next: next.max(now.after(POLL_GAP)) };
         }
+    }
+
+    /// The running poll includes the module's own node.
+    pub(crate) fn begin_own(&mut self, now: Millis) {
+        self.current.end = self.current.end.min(now.after_ms(RUNNING_MS));
+    }
+
+    /// The module has answered that poll.
+    pub(crate) fn answered_own(&mut self, now: Millis) {
+        if self.count > self.outdated {
+            let start =
+                if now < self.current.end { self.current.start } else { now.after_ms(SETTLE_MS) };
+            let end = self.every_ms.map_or(Millis::NEVER, |it| now.after_ms(it + GRACE_MS));
+            self.current = start..end;
+        }
+    }
+
+    /// A comparison has found a difference that the polls so far may have missed.
+    pub(crate) fn outdate(&mut self) {
+        (self.outdated, self.current.end) = (self.count, Millis::ZERO);
+    }
+
+    /// Whether the node's status reflects a poll that is as recent as the usual interval.
+    pub(crate) fn is_current(&self, now: Millis) -> bool {
+        self.current.contains(&now)
+    }
+
+    /// Whether it takes another poll to get there.
+    pub(crate) fn needs_poll(&self, now: Millis) -> bool {
+        now >= self.current.end && matches!(self.phase, Phase::Idle { .. })
     }
 
     /// Whether the module runs, and has ended a look.
@@ -168,6 +209,37 @@ mod tests {
         };
         assert!(poll(true, T0.after(EVERY)) > EVERY * 50);
         assert!(poll(false, T0.after(EVERY * 2)) <= EVERY);
+    }
+
+    #[test]
+    fn a_result_is_current_for_the_usual_interval_unless_it_is_outdated() {
+        let mut polls = looked_once();
+        assert!(polls.needs_poll(T0), "no poll has included the node");
+        polls.begin(T0, true);
+        polls.answered_own(T0);
+        polls.ended(T0);
+        assert!(!polls.is_current(T0) && !polls.needs_poll(T0), "its reports are on their way");
+        let (soon, late) = (T0.after_ms(SETTLE_MS), T0.after(EVERY * 2));
+        assert!(polls.is_current(soon) && !polls.is_current(late) && polls.needs_poll(late));
+
+        polls.begin(soon, true);
+        polls.outdate();
+        assert!(!polls.is_current(soon) && !polls.needs_poll(soon));
+        polls.answered_own(soon);
+        polls.ended(soon);
+        assert!(polls.needs_poll(soon), "that poll began too early");
+    }
+
+    #[test]
+    fn a_hanging_poll_ends_the_result_of_a_module_without_interval() {
+        let mut polls = Polls::new(Duration::ZERO, 5, T0);
+        polls.started(T0);
+        polls.begin(T0, false);
+        polls.answered_own(T0);
+        let late = T0.after(EVERY * 100);
+        assert!(polls.is_current(late));
+        polls.begin_own(late);
+        assert!(polls.is_current(late) && !polls.is_current(late.after_ms(RUNNING_MS)));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use kraken_engine::model::{
     batch,
     id::{Name, Uid},
+    manifest::NODE_KIND,
     resource::ResourceType,
     time::Millis,
     workload::is_workload,
@@ -21,8 +22,8 @@ use super::{
     supervision::Supervision,
 };
 use crate::module::{
-    Authority, ConfigureError, Factory, Home, Kit, ObjectView, Reporter, Running, attempt::Ends,
-    panel::Panel,
+    Authority, ConfigureError, Factory, Home, Kit, Looker, ObjectView, Reporter, Running,
+    attempt::Ends, panel::Panel,
 };
 
 /// A module with all that outlives its actor.
@@ -151,6 +152,17 @@ impl Slot {
             && reports(batch::BUSY, "BUSY");
         self.resources.as_ref().is_some_and(is_unused)
             || is_quiet && !NEVER_QUIET.contains(&self.factory.manifest().module.as_str())
+    }
+
+    /// Whether the module runs, and observes anything that is declared for its own node.
+    pub(crate) fn observes(&self, node: &ObjectView) -> bool {
+        let is_declared = |pattern: &String| {
+            let start = pattern.split('*').next().unwrap_or_default();
+            node.cfg.starting_with(start).next().is_some()
+        };
+        self.running.is_some()
+            && self.looks.iter().any(|it| (it.0.as_str(), it.1) == (NODE_KIND, Looker::Host))
+            && self.factory.manifest().discovers.iter().any(is_declared)
     }
 
     /// Whether the module declares a mutation.

@@ -61,6 +61,8 @@ pub enum ShellRequest {
     Upgrade(UpgradeRequest),
     /// Asks for the node's own status. Only nodes of feature level 4 are sent this.
     Status,
+    /// The same, once its modules have polled recently. Fails if that takes more than a moment.
+    PolledStatus,
 }
 
 /// A log on a node.

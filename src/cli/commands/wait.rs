@@ -123,16 +123,18 @@ async fn unconfirmed(
     client: &Client,
     nodes: &Objects,
     earlier: &BTreeMap<String, String>,
+    condition: Condition,
 ) -> Result<BTreeMap<String, String>, Failure> {
+    let is_polled = condition == Condition::Converged;
     let rest = earlier.values().map(String::as_str).collect::<Vec<_>>().join(",");
     if (1..=NAMES_BYTES_MAX).contains(&rest.len()) {
-        match client.probe(&TargetsQuery::Names(rest)).await {
+        match client.probe(&TargetsQuery::Names(rest), is_polled).await {
             // One of them was deleted, which says nothing about the others.
             Err(error) if error.code() == Some("no_such_object") => {}
             result => return Ok(result?.unconfirmed),
         }
     }
-    match client.probe(&nodes.which().map_or(TargetsQuery::All, Nodes::targets)).await {
+    match client.probe(&nodes.which().map_or(TargetsQuery::All, Nodes::targets), is_polled).await {
         // An older member cannot ask.
         Err(error) if matches!(error.code(), Some("no_such_route" | "forbidden")) => {
             Ok(BTreeMap::new())
@@ -164,6 +166,11 @@ impl Args {
                 if self.r#for == Condition::Converged {
                     now.remarks().for_each(|it| console.note(it));
                 }
+                if now.total == 0 {
+                    console.note(format!(
+                        "no {kind} matches; check the selector if you expected some"
+                    ));
+                }
                 return console.print(format!("{0} of {0} {what}", now.total));
             }
             if now.is_done() {
@@ -173,7 +180,8 @@ impl Args {
                     // The unconfirmed nodes may have left the selector.
                     doubts.clear();
                 }
-                let rest = timeout_at(deadline, unconfirmed(&client, &nodes, &doubts)).await;
+                let probe = unconfirmed(&client, &nodes, &doubts, self.r#for);
+                let rest = timeout_at(deadline, probe).await;
                 let Some(rest) = rest.ok().transpose()? else { break };
                 doubts = rest;
                 // The status that the nodes have confirmed may be newer than this one.
@@ -319,7 +327,9 @@ mod tests {
         let (earlier, expected) = (silent("n[1-2]"), silent("n1"));
         tokio::select! {
             () = member(listener) => panic!("the member has ended"),
-            rest = unconfirmed(&client, &nodes, &earlier) => assert_eq!(rest.unwrap(), expected),
+            rest = unconfirmed(&client, &nodes, &earlier, Condition::Converged) => {
+                assert_eq!(rest.unwrap(), expected);
+            }
         }
     }
 

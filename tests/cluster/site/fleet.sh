@@ -554,9 +554,16 @@ failed_module() {
   cp -r "$ROOT/examples/rules" .
   cp "$ROOT/modules/sdk/python/kraken_module.py" rules
   sed -i "s|^module.run()|if not __import__('os').path.exists('$PWD/broken'):\n    module.run()|
-    s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)\n        if __import__('os').path.exists('$PWD/slow'): __import__('time').sleep(2); __import__('os')._exit(1)|" rules/main.py
+    s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)\n        if __import__('os').path.exists('$PWD/slow'): __import__('time').sleep(2); __import__('os')._exit(1)\n        while __import__('os').path.exists('$PWD/hang'): open('$PWD/hanging', 'w'); __import__('time').sleep(0.1)|" rules/main.py
   kraken module add rules
   kraken set n1 rules/a/{state=PRESENT,text=x}
+  converged n1
+  # Its poll hangs, and nothing has timed out yet.
+  touch hang
+  soon test -e hanging
+  soon exits 3 'module rules has not finished its poll' kraken wait n1 --timeout 1s
+  kraken wait n1 --for attached --timeout 5s
+  rm hang
   converged n1
   # It starts each time, but ends before it has answered a poll.
   touch slow
@@ -579,6 +586,7 @@ wait_for_relabelled_nodes() {
   soon grep '0 of 1' waited
   kraken label n1 role=other
   wait $waiting
+  says 'no node matches' kraken wait -l role=typo --for deleted
 }
 
 rollback_of_unknown_nodes() {

@@ -139,6 +139,14 @@ quiet() {
   # One of the seldom polls may have come, but not two.
   sleep 6
   grep drift n1.conf || { sleep 3 && put n1.conf drift && sleep 6 && grep drift n1.conf; }
+  # A wait does not take the last of those for current, nor one that a comparison has outdated.
+  converged n1
+  grep two n1.conf
+  put n1.conf drift
+  kraken drift n1
+  converged n1
+  grep two n1.conf
+  put n1.conf drift
   put q1.jobs idle
   soon grep two n1.conf
 }

@@ -76,10 +76,11 @@ impl Client {
             .json()
     }
 
-    /// Asks nodes whether the member has their current status.
-    pub async fn probe(&self, targets: &TargetsQuery) -> Result<ProbeView, Error> {
-        let query = node_query(targets).unwrap_or_default();
-        self.raw_get(&format!("/v1/probe?{query}")).await?.json()
+    /// Asks nodes whether the member has their current status. With `is_polled`, it must also rest
+    /// on recent polls.
+    pub async fn probe(&self, targets: &TargetsQuery, is_polled: bool) -> Result<ProbeView, Error> {
+        let query = node_query(targets).map(|it| format!("&{it}")).unwrap_or_default();
+        self.raw_get(&format!("/v1/probe?polled={is_polled}{query}")).await?.json()
     }
 
     /// The versions of a resource that a node has saved, or one of them with its content.

@@ -226,6 +226,11 @@ pub(super) const PRUNE: Parameter =
 pub(super) const DELETE: Parameter =
     Parameter::query("delete", Form::Flag, "Deletes the objects of the body instead.");
 pub(super) const ALL_NODES: Parameter = Parameter::query("all", Form::Flag, "Selects all nodes.");
+pub(super) const POLLED: Parameter = Parameter::query(
+    "polled",
+    Form::Flag,
+    "A node first repeats the polls that are older than their usual interval.",
+);
 pub(super) const FILE: Parameter =
     Parameter::query("file", Form::Text, "A name below /files.").like("motd").needed();
 pub(super) const RESOURCE: Parameter =

@@ -39,6 +39,8 @@ pub(super) fn routes(handlers: &mut Handlers) {
 
 async fn probe(mut call: Call) -> Result<Response, Problem> {
     let which = call.query.which()?;
+    let request =
+        if call.query.flag("polled")? { ShellRequest::PolledStatus } else { ShellRequest::Status };
     std::mem::take(&mut call.query).done()?;
     let choose = |store: &Store| {
         Ok::<Vec<_>, Problem>(chosen(store, &which)?.into_iter().cloned().collect())
@@ -49,7 +51,7 @@ async fn probe(mut call: Call) -> Result<Response, Problem> {
     nodes.retain(|node| before.get(&node.uid).is_some_and(|dsc| needs_agent(dsc)));
     drop(before);
     let Some(shell) = &api.shell else { return json(&ProbeView::default()) };
-    let replies = ask(shell, nodes).await;
+    let replies = ask(shell, nodes, &request).await;
     let (known, mut unconfirmed) = (api.state.read(Fleet::all_dsc).await?, BTreeMap::new());
     for (node, reply) in &replies {
         let why = match reply {
@@ -57,6 +59,7 @@ async fn probe(mut call: Call) -> Result<Response, Problem> {
             // An older agent cannot be asked, so its last report stands.
             ShellReply::Unreachable(why) if why == NEEDS_UPGRADE => continue,
             ShellReply::Status(_) => "its latest report has not arrived yet",
+            ShellReply::Failed(why) => why,
             ShellReply::Unreachable(_) => "it is not connected",
             _ => "its agent does not answer",
         };
@@ -72,13 +75,17 @@ fn needs_agent(dsc: &Dsc) -> bool {
     up_link(dsc).is_some() || dsc.value(LINK_PATH).is_some() && !is_off
 }
 
-async fn ask(shell: &Shell, nodes: Vec<Arc<Object>>) -> Vec<(Arc<Object>, ShellReply)> {
+async fn ask(
+    shell: &Shell,
+    nodes: Vec<Arc<Object>>,
+    request: &ShellRequest,
+) -> Vec<(Arc<Object>, ShellReply)> {
     let deadline = Instant::now() + PROBE_TIMEOUT;
     let ask = |node: Arc<Object>| {
-        let shell = shell.clone();
+        let (shell, request) = (shell.clone(), request.clone());
         async move {
             let deadline = deadline.min(Instant::now() + NODE_PROBE_TIMEOUT);
-            let reply = timeout_at(deadline, shell.ask(&node.key.name, ShellRequest::Status)).await;
+            let reply = timeout_at(deadline, shell.ask(&node.key.name, request)).await;
             (node, reply.unwrap_or(ShellReply::Lost))
         }
     };

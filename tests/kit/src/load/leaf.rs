@@ -355,7 +355,7 @@ impl Owner for Leaf {
     }
 
     fn reply(&self, call: &ShellCall) -> Option<ShellReply> {
-        if call.request == ShellRequest::Status {
+        if matches!(call.request, ShellRequest::Status | ShellRequest::PolledStatus) {
             return Some(ShellReply::status(self.files.as_ref().map(|it| it.dsc())));
         }
         let ShellRequest::Inspect(Inspection::Compare { prefixes, proposed, .. }) = &call.request

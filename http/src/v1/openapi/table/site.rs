@@ -20,8 +20,8 @@ use super::{
 use crate::{
     v1::openapi::{
         parameter::{
-            ALL_NODES, AUTHOR, DRY_RUN, EXPECT, FILE, FOLLOW, LINES, NAMES, NOTE, NOW, REQUEST_ID,
-            RESOURCE, SAVED_VERSION, SELECTOR, SERVICE, UNDONE,
+            ALL_NODES, AUTHOR, DRY_RUN, EXPECT, FILE, FOLLOW, LINES, NAMES, NOTE, NOW, POLLED,
+            REQUEST_ID, RESOURCE, SAVED_VERSION, SELECTOR, SERVICE, UNDONE,
         },
         table::objects::{content, found},
     },
@@ -64,7 +64,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[NAMES, SELECTOR],
+        takes: &[NAMES, SELECTOR, POLLED],
         fails: &[ANY, ASKED, NODE],
         ..read(
             "probe",
