@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-pub use self::evaluation::Evaluation;
+pub use self::{evaluation::Evaluation, instances::instances};
 use crate::model::{
     data::{self, Tag},
     manifest::{SetBy, Type},

@@ -97,6 +97,9 @@ pub(crate) async fn answer(
         unrenderable.extend(templates::unrenderable(&store, &plan, &evaluated));
         warnings.extend(warnings::of_write(&scope, &store, &plan.scene.store));
         let mut side_effects = warnings::side_effects(&scope, &store, &plan.scene.store);
+        let leaving = warnings::instances::leaving((&store, &plan.scene.store), || seen.clone());
+        warnings.extend(leaving.iter().filter(|_| !scope.is_undo).cloned());
+        side_effects.extend(leaving);
         let unapplied = warnings::unapplied::revocations((&store, &plan.scene.store), || seen);
         warnings.extend(unapplied.iter().cloned());
         side_effects.extend(unapplied);

@@ -1,6 +1,7 @@
 //! Evaluates the expressions of nodes as they would, with the facts that they have reported.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -8,7 +9,8 @@ use std::{
 use kraken_engine::{
     explain::Scene,
     model::{
-        expression::{self, Evaluation, FAILED, PENDING, Results},
+        dsc::Dsc,
+        expression::{self, Evaluation, FAILED, PENDING, Results, Unknown},
         object::Object,
         resource,
         schema::Schema,
@@ -25,6 +27,50 @@ pub(super) struct Evaluator<'a> {
     scene: &'a Scene,
     since: Instant,
     last: [(Expressions, Results); 2],
+}
+
+/// The instances of prototypes, by the prefix of each.
+pub(super) type Instances = BTreeMap<String, Result<State, Unknown>>;
+
+/// Makes the instances of nodes one after the other, without the rest of their Cfg. Equal
+/// expressions of neighbours are evaluated once.
+#[derive(Default)]
+pub(super) struct Expander {
+    last: (Expressions, Results),
+}
+
+impl Expander {
+    /// `expressions` are those of the effective `cfg`, or some of them. Blocks.
+    pub(super) fn expand(
+        &mut self,
+        schema: &Schema,
+        cfg: &State,
+        expressions: Expressions,
+    ) -> Instances {
+        let results = expressions.evaluate((&self.last.0, &self.last.1));
+        self.last = (expressions, results);
+        let expand = |prefix: &str, outcomes: &[_]| {
+            expression::instances(schema, cfg, prefix, outcomes).map_err(Unknown::Failed)
+        };
+        let all = self.last.1.iter().map(|(prefix, result)| {
+            let outcomes = result.as_ref().map_err(Clone::clone);
+            (prefix.clone(), outcomes.and_then(|it| expand(prefix, it)))
+        });
+        all.collect()
+    }
+}
+
+/// The prefixes of the instances that a node reports of a prototype, given as `/TYPE/NAME`.
+pub(super) fn reported_instances<'a>(
+    dsc: &'a Dsc,
+    start: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let reported = dsc.section(start).filter(|it| it.1.value.is_some());
+    let states = reported.map(|it| it.0.as_str()).filter(|it| it.ends_with("/state"));
+    states.filter_map(|it| it.strip_suffix("state")).filter(|it| {
+        let rest = &it[start.len()..];
+        rest == "/" || rest.starts_with(resource::TREE_SEPARATOR)
+    })
 }
 
 pub(super) fn has_prototypes(cfg: &State) -> bool {

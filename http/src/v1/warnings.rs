@@ -7,6 +7,7 @@
 pub(crate) mod applications;
 mod dialects;
 mod groups;
+pub(crate) mod instances;
 mod machines;
 mod network;
 mod originals;

@@ -24,6 +24,8 @@ exits() {
 
 says() { exits 0 "$@"; }
 fails() { exits 1 "$@"; }
+# typed ANSWER COMMAND: runs it at a terminal.
+typed() { script --quiet --return --command "$2" /dev/null <<<"$1"; }
 not() { ! "$@"; }
 converged() { kraken wait --timeout "${PATIENCE:-90}s" "$@"; }
 

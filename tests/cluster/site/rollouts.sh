@@ -657,9 +657,6 @@ failed_correction() {
 }
 
 side_effects() {
-  # typed ANSWER COMMAND: runs it at a terminal.
-  # shellcheck disable=SC2329 # fails and says call it
-  typed() { script --quiet --return --command "$2" /dev/null <<<"$1"; }
   kraken label n1 role=app
   local before
   before=$(revision)

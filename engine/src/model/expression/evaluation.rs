@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    EVALUATION, FAILED, PENDING, Results, UNDO, Unknown, WITHHELD, instances::instances,
-    is_prototype, prototypes, undo,
+    EVALUATION, FAILED, PENDING, Results, UNDO, Unknown, WITHHELD, instances, is_prototype,
+    prototypes, undo,
 };
 use crate::model::{
     dsc::Dsc,

@@ -21,7 +21,7 @@ use crate::model::{
 const SLUG_BYTES_MAX: usize = 40;
 
 /// The instances of the prototype with this prefix. An error names the setting.
-pub(super) fn instances(
+pub fn instances(
     schema: &Schema,
     cfg: &State,
     prefix: &str,

@@ -10,14 +10,14 @@ use kraken_engine::{
         id::Uid,
         nodeset,
         object::Object,
-        resource::{self, OnLeave, TREE_SEPARATOR},
+        resource::{self, OnLeave},
         state::State,
     },
     store::Store,
 };
 
 use super::moves::Moves;
-use crate::v1::evaluation::{Evaluator, has_prototypes};
+use crate::v1::evaluation::{Evaluator, has_prototypes, reported_instances};
 
 /// Most nodes that one plan evaluates.
 const EVALUATED_NODES_MAX: usize = 256;
@@ -37,15 +37,8 @@ fn leaving(store: &Store, (old, new): (&State, &State), dsc: &Dsc) -> Vec<String
             Some(OnLeave::Remove) => "it is removed if Kraken created it, unless it has an onLeave",
             _ => "it stays as it is, unless it has an onLeave",
         };
-        let reported = dsc.section(&start).filter(|it| it.1.value.is_some());
-        let reported = reported.filter_map(|it| it.0.as_str().strip_suffix("/state"));
-        for instance in reported {
-            let rest = &instance[start.len()..];
-            if (rest.is_empty() || rest.starts_with(TREE_SEPARATOR))
-                && !resource::exists(new, &format!("{instance}/"))
-            {
-                lines.push(format!("{} is no longer managed: {fate}", &instance[1..]));
-            }
+        for instance in reported_instances(dsc, &start).filter(|it| !resource::exists(new, it)) {
+            lines.push(format!("{} is no longer managed: {fate}", instance.trim_matches('/')));
         }
     }
     lines

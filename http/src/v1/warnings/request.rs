@@ -21,7 +21,7 @@ use kraken_engine::{
 };
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{Edit, Scope, Write, of_write, originals, unapplied};
+use super::{Edit, Scope, Write, instances, of_write, originals, unapplied};
 use crate::{
     problem::Problem,
     request::call::{Call, Done},
@@ -87,7 +87,9 @@ async fn propose_and_compare(
         let seen = || Handle::current().block_on(state.read(Fleet::all_dsc)).unwrap_or_default();
         let lost = scope.is_undo.then(|| originals::missing(asker, (&before, &after), &seen()));
         let unapplied = unapplied::revocations((&before, &after), seen);
-        Some([of_write(&scope, &before, &after), unapplied, lost.unwrap_or_default()].concat())
+        // That instances leave is what an undo is for.
+        let lost = lost.unwrap_or_else(|| instances::leaving((&before, &after), seen));
+        Some([of_write(&scope, &before, &after), unapplied, lost].concat())
     };
     let warnings = offload(collect).await;
     let unchecked = "the write succeeded, but this member could not check it for warnings; see \
@@ -129,8 +131,10 @@ fn preview(store: &Store, command: &Command, scope: &Scope) -> Option<Vec<String
     let schema = store.catalog().node_schema().filter(|_| key.is_node());
     let drops =
         |(schema, old): (_, &Object)| !dropped_revocations(schema, &old.cfg, &after.cfg).is_empty();
-    // That warning needs the actual state.
-    if schema.zip(before).is_some_and(drops) {
+    let has_prototypes =
+        [&after].into_iter().chain(before).any(|it| instances::has_own_prototypes(&it.cfg));
+    // Those warnings need the actual state.
+    if schema.zip(before).is_some_and(drops) || key.is_node() && has_prototypes {
         return None;
     }
     let edits = &[Edit { before, after: Some(&after), replaces: unset.is_none() }];

@@ -33,7 +33,7 @@ pub(crate) struct Scope {
     /// The first paths that merges unset, each with its kind.
     pub(super) unset: BTreeSet<(Name, Path)>,
     /// Whether it is a rollback or an undo.
-    pub(super) is_undo: bool,
+    pub(crate) is_undo: bool,
     /// Whether it skips the stages.
     pub(crate) is_urgent: bool,
     /// The voting members; empty if the command cannot disrupt one.

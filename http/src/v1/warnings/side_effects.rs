@@ -1,14 +1,12 @@
 //! Warnings about resources and servers that a write stops or removes without naming them.
 
-use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::model::{
-    batch, expression,
-    id::Name,
-    inherit,
+    batch, inherit,
     manifest::NODE_KIND,
     object::Object,
-    resource::{self, OnLeave},
+    resource,
     workload::{CLUSTER, TOSCA},
 };
 use kraken_engine::store::Store;
@@ -39,7 +37,6 @@ pub(super) fn departures(write: &Write<'_>, report: &mut Report) {
 
 /// The same for an undo too, whose revision may be mistyped.
 pub(super) fn all_departures(write: &Write<'_>, report: &mut Report) {
-    departing_instances(write, report);
     let mut known = BTreeMap::new();
     for new in write.after.of_kind(NODE_KIND) {
         let departures = new.cfg.get(inherit::DEPARTURES);
@@ -57,58 +54,6 @@ pub(super) fn all_departures(write: &Write<'_>, report: &mut Report) {
                     "this takes away {names}; what Kraken started or created is stopped or removed"
                 ),
             );
-        }
-    }
-}
-
-/// The prototypes whose instances a node may have to clean up: those that it loses, and those whose
-/// condition or list reads one of these `labels`.
-fn at_risk(write: &Write<'_>, [old, new]: [&Arc<Object>; 2], labels: &[&str]) -> Option<String> {
-    let schema = write.after.catalog().node_schema()?;
-    let old = write.before.effective(old);
-    let new = LazyCell::new(|| write.after.effective(new));
-    let is_cleaned = |prefix: &&str| match old.cfg.text(&format!("{prefix}onLeave")) {
-        Some(action) => action != "KEEP",
-        None => schema.resource_type(prefix).is_some_and(|it| it.on_leave != OnLeave::Keep),
-    };
-    let reads_labels = |prefix: &str| {
-        let keys = [expression::WHEN, expression::FOR_EACH].into_iter();
-        let mut texts =
-            keys.filter_map(|key| Some(old.cfg.get(&[prefix, key].concat())?.to_string()));
-        texts.any(|text| text.contains("labels") && labels.iter().any(|it| text.contains(it)))
-    };
-    let names: Vec<_> = expression::prototypes(&old.cfg)
-        .filter(|it| !resource::is_observed(&old.cfg, it))
-        .filter(is_cleaned)
-        .filter(|it| !resource::exists(&new.cfg, it) || reads_labels(it))
-        .map(|it| it.trim_matches('/'))
-        .collect();
-    (!names.is_empty()).then(|| list(names))
-}
-
-/// Names the prototypes that leave nodes. They have no tombstones in the store.
-fn departing_instances(write: &Write<'_>, report: &mut Report) {
-    let mut known = BTreeMap::new();
-    for new in write.after.of_kind(NODE_KIND) {
-        let Some(old) = write.before.object(new.uid).filter(|it| it.revision != new.revision)
-        else {
-            continue;
-        };
-        let keys = old.labels.keys().chain(new.labels.keys());
-        let changed = keys.filter(|it| old.labels.get(*it) != new.labels.get(*it));
-        let labels: Vec<&str> = changed.map(Name::as_str).collect();
-        let has_own = old.cfg.iter().any(|(path, value)| {
-            resource::split(path.as_str()).is_some_and(|it| expression::is_dynamic(it.1, value))
-        });
-        let profiles = [old, new].map(|it| it.cfg.get(inherit::PROFILES));
-        let key = (profiles, labels.clone(), has_own.then_some(new.uid));
-        if let Some(names) = known.entry(key).or_insert_with(|| at_risk(write, [old, new], &labels))
-        {
-            let text = format!(
-                "this may take away instances of {names}; what Kraken started or created is then \
-                 stopped or removed"
-            );
-            report.object(&new.key, text);
         }
     }
 }

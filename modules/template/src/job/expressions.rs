@@ -65,6 +65,18 @@ impl Expressions {
         this
     }
 
+    /// Whether a prototype has the same expressions and inputs in both.
+    pub fn is_same(&self, other: &Self, prefix: &str) -> bool {
+        self.all.get(prefix) == other.all.get(prefix)
+    }
+
+    /// Only the prototypes with some prefixes.
+    #[must_use]
+    pub fn only(mut self, is_wanted: impl Fn(&str) -> bool) -> Self {
+        self.all.retain(|prefix, _| is_wanted(prefix));
+        self
+    }
+
     /// Evaluates them. Those that are the same in `known` keep their results. Blocks.
     pub fn evaluate(&self, known: (&Self, &Results)) -> Results {
         let result = |(prefix, prototype): (&String, &Prototype)| {
