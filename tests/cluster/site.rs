@@ -68,13 +68,23 @@ async fn a_write_warns_if_it_keeps_a_rollback_from_restoring_a_path() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_warns_of_instances_that_came_and_went() -> Result<()> {
+async fn a_rollback_restores_instances_that_came_and_went() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "rollback_of_gone_instances").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_warns_if_it_may_stop_or_remove_instances() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_leaving_instances").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_restores_the_instances_of_a_corrected_item() -> Result<()> {
+    on_a_fleet(Shape::of(1, 2), "undo_of_a_corrected_item").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

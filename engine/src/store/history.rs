@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     alteration::{Alteration, LabelChange, PathChange, Turn},
-    interim::Interim,
+    interim::{Interim, Left, Passing},
     replay::{AtThatTime, Replay, Replayed},
-    rollback::{Unrestorable, rollback},
+    rollback::{Unrestorable, rollback, rolled_back},
     versions::{Blame, Deed, Version, Versions, blame},
 };
 use crate::{

@@ -17,6 +17,7 @@ pub(crate) mod handlers;
 mod health;
 mod history;
 mod images;
+mod interim;
 mod metrics;
 mod modules;
 mod objects;

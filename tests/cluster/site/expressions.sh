@@ -97,15 +97,37 @@ warnings_of_leaving_instances() {
     lines: {kept: {forEach: [1], path: '$PWD/l', match: ^x, line: x, create: true}}"
   converged n1
   [[ $(kraken label n1 rack=2 2>&1) != *'take away'* ]]
-  says 'n1: this may take away instances of files/f;' kraken label n1 tier=typo --plan
-  says 'n1: this may take away instances of services/web;' kraken label n1 maint=yes --plan
-  says 'instances of files/f, services/web;' kraken delete profile/web --plan
-  says 'instances of files/f, services/web;' kraken label n1 role=typo
+  says 'n1: this takes away files/f;' kraken label n1 tier=typo --plan
+  says 'n1: this takes away services/web;' kraken label n1 maint=yes --plan
+  says 'takes away files/f, services/web;' kraken delete profile/web --plan
+  says 'takes away files/f, services/web;' kraken label n1 role=typo
 }
 
-# Only the node knew the instance of a mistyped item.
+warnings_of_mistyped_variables() {
+  site() {
+    evaluated 'dialect: ansible' "vars: {env: $1, names: [$2], wanted: ${3:-RUN}},
+      services: {web: {when: 'env == \"prod\"', command: sleep, args: ['600']},
+        db: {state: '{{ wanted }}', command: sleep, args: ['601']}},
+      files: {f: {forEach: '{{ names }}', path: '$PWD/{{ item }}', content: x}}" "${@:4}" 2>&1
+  }
+  kraken label n1 role=web
+  site prod a,b
+  converged n1
+  [[ $(site prod b,a,c) != *'away'* ]]
+  says 'takes away services/web;' site prdo a,b,c RUN --plan
+  says 'takes away services/db;' site prod a,b,c STOP --plan
+  says 'takes away files/f--c-*;' site prod a,b,d RUN --plan
+  fails 'takes away services/web;*Continue?' typed n 'exec kraken set n1 vars/env=prdo'
+  # The node keeps its instances while their list fails, and loses them when it is mended.
+  converged n1
+  [[ $(site prod "'{{ typo }}'") != *'away'* ]]
+  says 'takes away files/f--c-*;' site prod a,b
+  says 'takes away services/web;' kraken set profile/web node/vars/env=prdo
+}
+
+# Neither end of the rollback has the instance of a mistyped item.
 rollback_of_gone_instances() {
-  local before
+  local before corrected
   items() {
     evaluated 'expressions: true' "vars: {names: [$1]},
       files: {f: {forEach: vars.names, path: '$PWD/{{ item }}', content: ${2:-new}}}"
@@ -119,12 +141,48 @@ rollback_of_gone_instances() {
   items one,typo
   [[ $(kraken rollback "$before" --all --plan 2>&1) != *'does not restore'* ]]
   items one,good
-  says 'files/f may have had other instances' kraken rollback "$before" --all --plan
+  says "typo*-new*+old" kraken rollback "$before" --all --plan
+  [[ $(kraken rollback "$before" --all 2>&1) != *'does not restore'* ]]
+  converged n1
+  grep -x old typo
+  [[ ! -e good && $(<one) = new ]]
+
+  # What an undo in between has restored, somebody else may have changed.
+  before=$(revision)
+  items one,typo
+  items one,good
+  corrected=$(revision)
+  items one,good other
+  kraken rollback "$corrected" --all
   says 'files/f may have had other instances' kraken rollback "$before" --all
   converged n1
   fails "files/f has managed*$PWD/typo" kraken resource saved n1 files/f
   kraken resource restore n1 "files$PWD/typo"
   grep -x old typo
+}
+
+# The canary has had a mistyped item and its correction; the other node has had neither.
+undo_of_a_corrected_item() {
+  items() {
+    evaluated 'expressions: true' "vars: {names: [$1]},
+      files: {f: {forEach: vars.names, path: '$PWD/{{ node.name }}.{{ item }}', content: new}},
+      lines: {l: {forEach: vars.names, path: '$PWD/{{ node.name }}.conf', match: '^{{ item }}', line: '{{ item }}'}}"
+  }
+  kraken label 'n[1-2]' role=web
+  echo old | tee n{1,2}.{typo,conf}
+  items one
+  converged 'n[1-2]'
+  kraken apply -f - <<<'{kind: policy, name: web, cfg: {selector: role=web, scope: all, canary: 1 pause}}'
+  items one,typo
+  soon grep -x typo n1.conf
+  soon grep new n1.typo
+  items one,good
+  soon grep -x good n1.conf
+  soon grep new n1.good
+  [[ $(kraken rollout undo 2>&1) != *'does not restore'* ]]
+  kraken rollout status --wait
+  converged 'n[1-2]'
+  [[ $(cat n{1,2}.{typo,conf}) = $'old\nold\none\nold\nold\none' && ! -e n1.good ]]
 }
 
 # The mistyped label is older than the resource that reads it.
@@ -138,8 +196,10 @@ rollback_past_a_corrected_label() {
   kraken label n1 build=2
   [[ $(kraken rollback "$start" --all --plan 2>&1) != *'does not restore'* ]]
   start=$(revision)
+  converged n1
   kraken label n1 tier=good
-  says 'files/f may have had other instances' kraken rollback "$before" --all --plan
+  converged n1
+  [[ $(kraken rollback "$before" --all --plan 2>&1) != *'does not restore'* ]]
   # A node that gets both rollbacks at once does not see the mistyped label again.
   kraken freeze n1
   kraken rollback "$start" --all

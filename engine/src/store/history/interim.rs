@@ -2,9 +2,11 @@
 //! revision nor the present one has them, but a rollback must restore their originals.
 
 mod instances;
+mod left;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::{instances::Passing, left::Left};
 use super::{Past, Record};
 use crate::{
     model::{
@@ -32,6 +34,7 @@ pub struct Interim {
     withdrawn: BTreeMap<ObjectRef, Vec<(Revision, Enforced)>>,
     /// The objects of the rollbacks in between that went further back.
     overshot: BTreeSet<Uid>,
+    has_undo: bool,
 }
 
 /// What one version of a node or a profile enforces.
@@ -224,6 +227,7 @@ impl Interim {
         }
         // What an undo has restored, somebody else may have changed since.
         let Some(undone) = &record.undone else { return };
+        self.has_undo = true;
         if undone.to.is_some_and(|to| to < since) {
             self.overshot.extend(record.changes.iter().map(|it| it.uid));
         }
@@ -296,6 +300,11 @@ impl Interim {
             found.former.push(Former { profile: None, nodes, resources: State::new() });
         }
         (found.former, found.kept)
+    }
+
+    /// Whether a write in between was a rollback or an undo.
+    pub fn has_undo(&self) -> bool {
+        self.has_undo
     }
 
     /// Whether a rollback in between went further back.

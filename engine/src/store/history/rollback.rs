@@ -5,10 +5,13 @@ use std::sync::Arc;
 use super::Past;
 use crate::{
     model::{
-        command::{Condition, Former, OPS_MAX, Op, Precondition, Txn},
+        command::{Command, Condition, Former, OPS_MAX, Op, Outcome, Precondition, Proposal, Txn},
+        id::{Revision, Term},
         manifest::SetBy,
         object::{Object, ObjectRef, OnDelete},
+        security::{By, Proof},
         state::State,
+        time::Millis,
         workload::{CLUSTER, TOSCA, is_managed},
     },
     plan::catalog::Catalog,
@@ -74,6 +77,19 @@ pub fn rollback(
         txn.ops.push(Op::Undo { to, former, rollout: None });
     }
     Ok(txn)
+}
+
+/// A copy of the store after that rollback; `None` if it would be refused.
+pub fn rolled_back(past: &Past, store: &Store, wanted: impl Fn(&Object) -> bool) -> Option<Store> {
+    let (txn, mut after) = (rollback(past, store, Vec::new(), wanted).ok()?, store.clone());
+    if txn.ops.is_empty() {
+        return Some(after);
+    }
+    let (by, command) = (Some(By::new("", Proof::Owner)), Command::Txn(txn));
+    let proposal = Proposal { request: None, by, author: String::new(), at: Millis::ZERO, command };
+    let next = Revision::new(store.revision().get().saturating_add(1));
+    let outcome = after.apply(next, Term::default(), &proposal).outcome;
+    (!matches!(outcome, Outcome::Refused(_))).then_some(after)
 }
 
 fn restore(

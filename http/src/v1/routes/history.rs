@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use kraken_actors::quorum::{Consistency, QuorumError, Records};
 use kraken_engine::{
+    fleet::Fleet,
     model::{
         boot::RECORD_KIND,
         command::Targets,
@@ -133,21 +134,6 @@ impl Time {
             }
         };
         Ok(self.records.each(seen)?)
-    }
-
-    /// How objects were at a revision, and what the wanted ones have enforced since.
-    pub(super) fn interim(
-        &self,
-        at: Revision,
-        wanted: impl Fn(&Object) -> bool,
-    ) -> Result<(Past, history::Interim), Problem> {
-        let (mut past, mut interim) = (Past::at(at), history::Interim::default());
-        self.each(|record| {
-            past.see(&record);
-            interim.see(&record, at, &self.store, &wanted);
-            ControlFlow::Continue(())
-        })?;
-        Ok((past, interim))
     }
 
     /// How objects were at a revision, which may not lie before the one that was asked for.
@@ -395,6 +381,7 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     if let Targets::Selector(selector) = &targets {
         options.warnings.extend(warnings::of_selector(&time.store, None, selector));
     }
+    let seen = call.shared.api.state.read(Fleet::all_dsc).await?;
     let txn = time.offload(move |time| {
         let wanted = |object: &Object| match &targets {
             // What has happened is not taken back: a token stays spent.
@@ -403,10 +390,7 @@ async fn rollback(mut call: Call, body: Bytes) -> Result<Response, Problem> {
             Targets::Selector(selector) => selector.matches(&object.labels),
             Targets::Names(names) => object.key.is_node() && names.contains(&object.key.name),
         };
-        let (past, interim) = time.interim(to, wanted)?;
-        let (former, kept) = interim.former(&past, &time.store, wanted);
-        let gone = interim.gone_instances(&past, &time.store, wanted);
-        let mut warnings = warnings::of_interim(&kept, &gone, interim.has_overshot());
+        let (past, former, mut warnings) = time.interim(to, wanted, &seen)?;
         warnings.extend(unknown_nodes(&targets, &past, &time.store)?);
         let txn = history::rollback(&past, &time.store, former, wanted).map(|txn| (txn, warnings));
         txn.map_err(|history::Unrestorable::TooMany { limit, .. }| Problem::TooMany {

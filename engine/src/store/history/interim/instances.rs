@@ -1,6 +1,6 @@
 //! Finds the prototypes that may have had other instances since a revision: those of which more
-//! than one write has changed the declaration or an input. Only nodes knew these instances, so an
-//! undo cannot restore them, and warns instead.
+//! than one write has changed the declaration or an input. Only an evaluation can tell whether they
+//! have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,18 @@ use crate::{
     },
     store::{Store, history::Past},
 };
+
+/// The names by which an expression reads labels or variables without naming them.
+const INDIRECT: [&str; 4] = ["nodes", "groups", "group_names", "hostvars"];
+
+/// The prototypes whose instances may have come and gone since a revision.
+#[derive(Debug, Default)]
+pub struct Passing {
+    /// Their prefixes.
+    pub prototypes: BTreeSet<String>,
+    /// The writes that may have changed their instances.
+    pub revisions: BTreeSet<Revision>,
+}
 
 /// What decides the instances of a prototype: the values of its condition, its list and its
 /// identity, and the keys of its other settings.
@@ -95,21 +107,32 @@ impl<'a> Prototype<'a> {
             || self.text.contains("labels") && edit.labels.iter().any(|it| names(&self.text, it))
     }
 
-    /// Whether a node may have had it in another state than at both ends. `begin` is the write that
-    /// has first declared it, if any.
-    fn has_passed(&self, begin: Option<Revision>, shared: &[&Edit<'_>], own: &[Edit<'_>]) -> bool {
+    /// Whether a write to one node may change its instances on others.
+    fn is_changed_through(&self, edit: &Edit<'_>) -> bool {
+        let is_input = !edit.labels.is_empty() || !edit.vars.is_empty();
+        is_input && INDIRECT.iter().any(|it| names(&self.text, it))
+    }
+
+    /// The writes that have changed it on a node, if that node may have had it in another state
+    /// than at both ends. `begin` is the write that has first declared it, if any.
+    fn passed(
+        &self,
+        begin: Option<Revision>,
+        shared: &[&Edit<'_>],
+        own: &[Edit<'_>],
+    ) -> Vec<Revision> {
         let is_moved = |it: &Edit<'_>| self.selects(it.old) != self.selects(it.new);
-        let first = own.first().filter(|it| !self.selects(it.old));
-        let selected = first.map(|_| own.iter().find(|it| is_moved(it)).map(|it| it.revision));
-        if selected == Some(None) {
-            return false;
+        let mut begin = begin;
+        if own.first().is_some_and(|it| !self.selects(it.old)) {
+            let Some(selected) = own.iter().find(|it| is_moved(it)) else { return Vec::new() };
+            begin = begin.max(Some(selected.revision));
         }
         let own = own.iter().filter(|it| is_moved(it) || self.is_changed_by(it));
-        let begin = begin.max(selected.flatten());
         let edits: Vec<_> =
             shared.iter().copied().chain(own).filter(|it| Some(it.revision) >= begin).collect();
-        edits.iter().any(|it| it.is_undone)
-            && edits.iter().any(|it| it.revision != edits[0].revision)
+        let has_passed = edits.iter().any(|it| it.is_undone)
+            && edits.iter().any(|it| it.revision != edits[0].revision);
+        edits.iter().filter(|_| has_passed).map(|it| it.revision).collect()
     }
 }
 
@@ -140,21 +163,19 @@ impl Interim {
         edits
     }
 
-    /// The prototypes whose instances may have come and gone since `past`, as `TYPE/NAME`.
-    pub fn gone_instances(
-        &self,
-        past: &Past,
-        store: &Store,
-        wanted: impl Fn(&Object) -> bool,
-    ) -> BTreeSet<String> {
+    /// The prototypes whose instances may have come and gone since `past`.
+    pub fn passing(&self, past: &Past, store: &Store, wanted: impl Fn(&Object) -> bool) -> Passing {
         let keys = past.changed().filter(|it| it.is_node() || store.catalog().is_profile(&it.kind));
         let keys: BTreeSet<_> =
             keys.chain(store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key)).collect();
         let ends = |key| (key, Enforced::ends(past, store, key).map(Option::unwrap_or_default));
         let (nodes, profiles): (Vec<_>, Vec<_>) =
             keys.into_iter().map(ends).partition(|it| it.0.is_node());
-        let of_nodes = nodes.iter().flat_map(|it| self.between(it.0).chain(&it.1));
-        let of_profiles = profiles.iter().flat_map(|it| self.between(it.0).chain(&it.1));
+        let all = |key: &ObjectRef| {
+            self.between(key).chain(self.withdrawn.get(key).into_iter().flatten().map(|it| &it.1))
+        };
+        let of_nodes = nodes.iter().flat_map(|it| all(it.0).chain(&it.1));
+        let of_profiles = profiles.iter().flat_map(|it| all(it.0).chain(&it.1));
         let versions: Vec<_> =
             of_profiles.chain(of_nodes.filter(|it| !it.prototypes.is_empty())).collect();
         let shared: Vec<_> =
@@ -163,16 +184,22 @@ impl Interim {
         own.retain(|it| !it.is_empty());
         // One more stands for all nodes that have not changed.
         own.push(Vec::new());
-        let mut found: BTreeSet<&String> =
-            versions.iter().flat_map(|it| it.prototypes.keys()).collect();
-        found.retain(|prefix| {
+        let mut found = Passing::default();
+        for prefix in versions.iter().flat_map(|it| it.prototypes.keys()).collect::<BTreeSet<_>>() {
             let prototype = Prototype::new(prefix, &versions);
-            let shared: Vec<_> = shared.iter().filter(|it| prototype.is_changed_by(it)).collect();
-            let declared = shared.iter().filter(|it| it.new.prototypes.contains_key(*prefix));
-            let is_new = profiles.iter().all(|it| !it.1[0].prototypes.contains_key(*prefix));
+            let mut shared: Vec<_> =
+                shared.iter().filter(|it| prototype.is_changed_by(it)).collect();
+            let declared = shared.iter().filter(|it| it.new.prototypes.contains_key(prefix));
+            let is_new = profiles.iter().all(|it| !it.1[0].prototypes.contains_key(prefix));
             let begin = declared.map(|it| it.revision).min().filter(|_| is_new);
-            own.iter().any(|it| prototype.has_passed(begin, &shared, it))
-        });
-        found.into_iter().map(|it| it.trim_matches('/').to_owned()).collect()
+            let through = own.iter().flatten().filter(|it| prototype.is_changed_through(it));
+            let through: BTreeMap<_, _> = through.map(|it| (it.revision, it)).collect();
+            shared.extend(through.into_values());
+            let passed = own.iter().flat_map(|it| prototype.passed(begin, &shared, it));
+            let revisions: BTreeSet<Revision> = passed.collect();
+            found.prototypes.extend((!revisions.is_empty()).then(|| prefix.clone()));
+            found.revisions.extend(revisions);
+        }
+        found
     }
 }

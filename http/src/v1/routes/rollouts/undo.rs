@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     decide::staging::{Overview, RolloutState, urgent_suspect},
+    fleet::Fleet,
     model::{
         command::{Former, OPS_MAX, Op, Txn},
         id::{Revision, Uid},
@@ -22,10 +23,7 @@ use super::{await_verdicts, overviews, policy, with_facts};
 use crate::{
     problem::Problem,
     request::call::{Call, Done},
-    v1::{
-        routes::{history::Time, write::WriteOptions},
-        warnings,
-    },
+    v1::routes::{history::Time, write::WriteOptions},
 };
 
 fn conflict(text: String) -> Problem {
@@ -247,12 +245,11 @@ async fn dropped_since(
     let Ok(time) = Time::since(to, Consistency::Linearizable, call).await else {
         return Ok(<_>::default());
     };
+    let seen = call.shared.api.state.read(Fleet::all_dsc).await?;
     let find = move |time: Time| {
         let wanted = |it: &Object| written.contains(&it.key);
-        let (past, interim) = time.interim(to, wanted)?;
-        let (former, kept) = interim.former(&past, &time.store, wanted);
-        let gone = interim.gone_instances(&past, &time.store, wanted);
-        Ok((former, warnings::of_interim(&kept, &gone, interim.has_overshot())))
+        let (_, former, warnings) = time.interim(to, wanted, &seen)?;
+        Ok((former, warnings))
     };
     time.offload(find).await?
 }

@@ -1,0 +1,65 @@
+//! Finds the instances of a prototype that have come to a node and left it again since a revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::{resource, schema::Schema, state::State};
+
+/// What an undo is to restore on one node, although neither end has it.
+#[derive(Debug, Default)]
+pub struct Left {
+    /// The [outlines](resource::outlines) of the instances.
+    pub outlines: State,
+    /// Those that `onLeave: KEEP` excludes, as `TYPE/NAME`.
+    pub kept: BTreeSet<String>,
+    /// The prototypes with an earlier thing or setting that has no key of its own for a tombstone,
+    /// as `TYPE/NAME`.
+    pub unrestored: BTreeSet<String>,
+}
+
+impl Left {
+    /// Adds a prototype. `versions` are its instances, from the revision of the undo to the present.
+    pub fn add(&mut self, schema: &Schema, prototype: &str, versions: &[State]) {
+        let Some(of) = schema.resource_type(prototype) else { return };
+        let things = versions.iter().map(|cfg| -> BTreeMap<String, &str> {
+            let all = resource::prefixes(cfg).into_iter();
+            let enforced = all.filter(|it| resource::is_enforced(cfg, it));
+            enforced.map(|it| (of.identity(cfg, it), it)).collect()
+        });
+        let things: Vec<_> = things.collect();
+        let mut names = BTreeMap::<&str, BTreeSet<&String>>::new();
+        for (thing, prefix) in things.iter().flatten() {
+            names.entry(prefix).or_default().insert(thing);
+        }
+        let last = versions.len().saturating_sub(1);
+        for (index, cfg) in versions.iter().enumerate().take(last).skip(1) {
+            for (thing, prefix) in &things[index] {
+                let has_left = !things[0].contains_key(thing)
+                    && things[index..].iter().any(|it| !it.contains_key(thing));
+                let is_at_an_end = |key: &str| {
+                    [0, last].into_iter().any(|end| {
+                        let own = things[end].get(thing);
+                        own.is_some_and(|it| versions[end].get(&[it, key].concat()).is_some())
+                    })
+                };
+                let mut settings = cfg.below(prefix).filter(|it| of.setting_at(it.0).is_some());
+                if has_left && *prefix != prototype && names[prefix].len() == 1 {
+                    self.restore(schema, prefix, &cfg.section(prefix));
+                } else if has_left || !settings.all(|it| is_at_an_end(it.0)) {
+                    self.unrestored.insert(prototype.trim_matches('/').to_owned());
+                }
+            }
+        }
+    }
+
+    /// The last version of an instance says whether it was handed over to somebody else.
+    fn restore(&mut self, schema: &Schema, prefix: &str, instance: &State) {
+        let name = prefix.trim_matches('/');
+        if instance.text(&format!("{prefix}onLeave")) == Some("KEEP") {
+            self.outlines.put(prefix.trim_end_matches('/'), None);
+            self.kept.insert(name.to_owned());
+        } else {
+            resource::add_outlines(&mut self.outlines, &resource::outlines(schema, instance));
+            self.kept.remove(name);
+        }
+    }
+}
