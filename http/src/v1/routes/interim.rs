@@ -36,9 +36,9 @@ use crate::{
 };
 
 /// Most writes whose instances are evaluated.
-const VERSIONS_MAX: usize = 32;
+const INTERIM_VERSIONS_MAX: usize = 32;
 /// How long that may take.
-const EVALUATION_TIMEOUT: Duration = Duration::from_secs(8);
+const INTERIM_TIMEOUT: Duration = Duration::from_secs(8);
 
 type Seen = BTreeMap<Uid, Arc<Dsc>>;
 
@@ -92,10 +92,10 @@ impl Time {
         wanted: &impl Fn(&Object) -> bool,
         seen: &Seen,
     ) -> Option<Found> {
-        let deadline = Instant::now() + EVALUATION_TIMEOUT;
+        let deadline = Instant::now() + INTERIM_TIMEOUT;
         let in_time = || (Instant::now() < deadline).then_some(());
         let schema = self.store.catalog().node_schema();
-        let schema = schema.filter(|_| passing.revisions.len() <= VERSIONS_MAX)?;
+        let schema = schema.filter(|_| passing.revisions.len() <= INTERIM_VERSIONS_MAX)?;
         let mut stores = vec![history::rolled_back(past, &self.store, wanted)?];
         for revision in &passing.revisions {
             in_time()?;

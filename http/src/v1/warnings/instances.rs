@@ -29,7 +29,7 @@ use super::{Report, report::list};
 use crate::v1::evaluation::{Expander, Instances, reported_instances};
 
 /// How long one write evaluates. For later nodes, the warning says what may happen.
-const EVALUATION_TIMEOUT: Duration = Duration::from_secs(3);
+const LOSSES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether the own Cfg of a node has a condition, a list or an expression.
 pub(super) fn has_own_prototypes(cfg: &State) -> bool {
@@ -182,7 +182,7 @@ pub(crate) fn leaving(
     let (seen, unseen) = (LazyCell::new(seen), Dsc::new());
     let are_inherited =
         LazyCell::new(|| [before, after].iter().any(|it| it.has_inherited_prototypes()));
-    let deadline = Instant::now() + EVALUATION_TIMEOUT;
+    let deadline = Instant::now() + LOSSES_TIMEOUT;
     let mut search = Search { schema, deadline, expanders: <_>::default() };
     let (mut unaffected, mut lines) = (BTreeSet::new(), Vec::new());
     for new in after.of_kind(NODE_KIND).filter(|it| !it.deleting) {

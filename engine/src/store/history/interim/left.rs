@@ -17,7 +17,7 @@ pub struct Left {
 }
 
 impl Left {
-    /// Adds a prototype. `versions` are its instances, from the revision of the undo to the present.
+    /// Adds a prototype. `versions` are its instances, from the revision of the undo until now.
     pub fn add(&mut self, schema: &Schema, prototype: &str, versions: &[State]) {
         let Some(of) = schema.resource_type(prototype) else { return };
         let things = versions.iter().map(|cfg| -> BTreeMap<String, &str> {
