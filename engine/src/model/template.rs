@@ -282,6 +282,11 @@ pub fn may_read_variable(source: &str, name: &str) -> bool {
     })
 }
 
+/// Whether a template may read the name of its node.
+pub fn may_read_name(source: &str) -> bool {
+    after_word(source, "node").any(|rest| !rest.starts_with(".labels"))
+}
+
 /// The labels with which the templates of a resource are rendered. They are the previous ones while
 /// a rollout holds the node.
 pub fn labels_of(cfg: &State, prefix: &str) -> Labels {

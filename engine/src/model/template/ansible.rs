@@ -42,6 +42,12 @@ pub(crate) fn with_variables(cfg: &State, mut all: String) -> String {
     all
 }
 
+/// The names that some code can look up; `None` if it can compute one.
+pub fn names(cfg: &State, code: String) -> Option<BTreeSet<String>> {
+    let names: BTreeSet<_> = words(&with_variables(cfg, code)).map(str::to_owned).collect();
+    INDIRECT.iter().all(|it| !names.contains(*it)).then_some(names)
+}
+
 /// Whether some code can read the list of nodes. A field, as in `user.groups`, does not.
 pub(super) fn reads_nodes(code: &str) -> bool {
     let code = code.replace(".groups", "._groups");

@@ -112,8 +112,9 @@ impl Time {
                 let Some(node) = store.object(node.uid).map(|it| store.effective(it)) else {
                     return Instances::new();
                 };
-                let all = Expressions::of(schema, &node, dsc);
-                expander.expand(schema, &node.cfg, all.only(|it| passing.prototypes.contains(it)))
+                let own =
+                    Expressions::of(schema, &node, dsc).only(|it| passing.prototypes.contains(it));
+                expander.expand(schema, &node.cfg, own.narrowed(&node.cfg))
             });
             found.add(node.uid, left(schema, &passing.prototypes, &versions.collect::<Vec<_>>()));
         }

@@ -17,9 +17,10 @@ use kraken_engine::{
         inherit,
         manifest::NODE_KIND,
         object::Object,
-        resource::{self, OnLeave},
+        resource::{self, OnLeave, ResourceType},
         schema::Schema,
         state::State,
+        template::CONTEXT,
     },
     store::Store,
 };
@@ -57,7 +58,9 @@ impl<'a> Versions<'a> {
     /// The prototypes whose declarations or inputs differ.
     fn changed(&self, [old, new]: &[Expressions; 2]) -> BTreeSet<&'a str> {
         let all = expression::prototypes(self.old).chain(expression::prototypes(self.new));
-        all.filter(|it| !old.is_same(new, it) || !self.old.below(it).eq(self.new.below(it)))
+        // The context has a digest of all variables.
+        let keys = |cfg: &'a State, prefix: &'a str| cfg.below(prefix).filter(|it| it.0 != CONTEXT);
+        all.filter(|it| !old.is_same(new, it) || !keys(self.old, it).eq(keys(self.new, it)))
             .collect()
     }
 
@@ -73,18 +76,22 @@ impl<'a> Versions<'a> {
             && [self.old, self.new].iter().all(|it| !resource::is_observed(it, prototype))
     }
 
-    /// The things of a type that are still declared after the write, and whether each is to be
+    /// The things of a type that resources without expressions declare after the write.
+    fn declared(&self, of: &ResourceType) -> BTreeSet<String> {
+        let cfg = self.new.section(&format!("/{}/", of.name));
+        let is_plain =
+            |it: &&str| !expression::is_prototype(&cfg, it) && !resource::is_leaving(&cfg, it);
+        resource::prefixes(&cfg)
+            .into_iter()
+            .filter(is_plain)
+            .map(|it| of.identity(&cfg, it))
+            .collect()
+    }
+
+    /// The things of a type that instances declare after the write, and whether each is to be
     /// absent by an expression.
-    fn remaining(&self, prototype: &str, new: &Instances) -> BTreeMap<String, bool> {
-        let mut all = BTreeMap::new();
-        let Some(of) = self.schema.resource_type(prototype) else { return all };
-        let top = format!("/{}/", of.name);
-        let plain = self.new.section(&top);
-        for prefix in resource::prefixes(&plain) {
-            if !expression::is_prototype(&plain, prefix) && !resource::is_leaving(&plain, prefix) {
-                all.insert(of.identity(&plain, prefix), false);
-            }
-        }
+    fn remaining(&self, of: &ResourceType, new: &Instances) -> BTreeMap<String, bool> {
+        let (mut all, top) = (BTreeMap::new(), format!("/{}/", of.name));
         for (own, instances) in new.iter().filter(|it| it.0.starts_with(&top)) {
             let Ok(instances) = instances else { continue };
             let state = self.new.get(&format!("{own}state"));
@@ -115,11 +122,15 @@ impl<'a> Versions<'a> {
                 losses.instances.extend(lost.filter(|_| self.is_cleaned(prototype)).map(name));
             }
             (Ok(had), _) => {
-                let remaining = self.remaining(prototype, new);
+                let (remaining, declared) =
+                    (self.remaining(of, new), LazyCell::new(|| self.declared(of)));
                 let is_observed = resource::is_observed(self.new, prototype);
-                let is_lost = |prefix: &&str| match remaining.get(&of.identity(had, prefix)) {
-                    Some(is_absent) => *is_absent && !is_observed,
-                    None => self.is_cleaned(prototype),
+                let is_lost = |prefix: &&str| {
+                    let thing = of.identity(had, prefix);
+                    match remaining.get(&thing) {
+                        Some(is_absent) => *is_absent && !is_observed,
+                        None => self.is_cleaned(prototype) && !declared.contains(&thing),
+                    }
                 };
                 let present = resource::prefixes(had)
                     .into_iter()
@@ -141,9 +152,12 @@ impl Search<'_> {
     /// `None` if the write changes nothing that the node's prototypes read.
     fn losses(&mut self, nodes: [&Object; 2], dsc: &Dsc) -> Option<Losses> {
         let versions = Versions { schema: self.schema, old: &nodes[0].cfg, new: &nodes[1].cfg };
-        let expressions = nodes.map(|it| Expressions::of(self.schema, it, dsc));
+        let expressions = nodes.map(|it| Expressions::of(self.schema, it, dsc).narrowed(&it.cfg));
         let mut losses = Losses::default();
         let changed = Some(versions.changed(&expressions)).filter(|it| !it.is_empty())?;
+        if !changed.iter().any(|it| resource::exists(versions.old, it)) {
+            return Some(losses);
+        }
         if Instant::now() >= self.deadline {
             let cleaned = changed.into_iter().filter(|it| versions.is_cleaned(it));
             losses.unknown.extend(cleaned.map(|it| it.trim_matches('/').to_owned()));

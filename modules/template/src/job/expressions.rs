@@ -6,10 +6,11 @@ use kraken_engine::model::{
     data::{self, Tag},
     dsc::Dsc,
     expression::{self, FOR_EACH, FOR_EACH_ITEMS_MAX, Outcome, Results, Unknown, WHEN},
+    id::Name,
     object::Object,
     schema::Schema,
     state::State,
-    template::{has_markup, mentions},
+    template::{self, has_markup, mentions},
 };
 use minijinja::Environment;
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,16 @@ impl Expressions {
         this
     }
 
+    /// Drops the inputs that their sources cannot read, so that more of them are equal across nodes
+    /// and writes. `cfg` is that of their node, which itself evaluates with all inputs.
+    #[must_use]
+    pub fn narrowed(mut self, cfg: &State) -> Self {
+        for (prefix, prototype) in &mut self.all {
+            narrow(&mut prototype.job, cfg, expression::source(cfg, prefix));
+        }
+        self
+    }
+
     /// Whether a prototype has the same expressions and inputs in both.
     pub fn is_same(&self, other: &Self, prefix: &str) -> bool {
         self.all.get(prefix) == other.all.get(prefix)
@@ -106,6 +117,27 @@ impl Expressions {
                 .map_err(|why| format!("{key}: {why}"))?;
         }
         Ok(outcomes)
+    }
+}
+
+/// Drops the variables and the name of the node from a job if `source` cannot read them.
+fn narrow(job: &mut Job, cfg: &State, source: String) {
+    let variables = |is_read: &dyn Fn(&str) -> bool| {
+        job.cfg.filtered(|it| it.segments().nth(1).is_none_or(|it| is_read(&data::unescape(it))))
+    };
+    let (kept, reads_name) = if job.is_ansible {
+        let Some(names) = template::ansible::names(cfg, source) else { return };
+        let reads_name = names.iter().any(|it| it.starts_with("inventory_hostname"));
+        (variables(&|it| names.contains(it)), reads_name)
+    } else if mentions(&source, "cfg") {
+        return;
+    } else {
+        let is_read = |it: &str| template::may_read_variable(&source, it);
+        (variables(&is_read), template::may_read_name(&source))
+    };
+    job.cfg = kept;
+    if !reads_name {
+        job.node = Name::constant("any");
     }
 }
 
@@ -270,4 +302,50 @@ impl Evaluator<'_> {
 fn sole_expression(source: &str) -> Option<&str> {
     let inner = source.strip_prefix("{{")?.strip_suffix("}}")?;
     (!has_markup(inner) && !inner.starts_with('-') && !inner.ends_with('-')).then_some(inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PREFIX: &str = "/files/f/";
+
+    /// The job of a condition on a node, with a value of the variable `x`.
+    fn narrowed((dialect, condition): (&str, &str), node: &str, x: &str) -> Job {
+        let mut cfg = State::new();
+        for (path, value) in [
+            ("/files/f/when", condition),
+            ("/files/f/dialect", dialect),
+            ("/vars/alias", "{{ x }}"),
+            ("/vars/host", "{{ inventory_hostname_short }}"),
+            ("/vars/x", x),
+            ("/vars/y", "1"),
+        ] {
+            cfg.put(path, Some(value.into()));
+        }
+        let source = expression::source(&cfg, PREFIX);
+        let reads = if dialect == "ansible" { "{{ vars }}" } else { &source };
+        let mut job = Job::reading(&Name::constant(node), (&cfg, PREFIX), reads, [].into_iter());
+        narrow(&mut job, &cfg, source);
+        job
+    }
+
+    #[test]
+    fn narrowing_keeps_all_that_a_condition_can_read() {
+        for (when, reads_x, reads_name) in [
+            (("kraken", "vars.y == node.labels.x"), false, false),
+            (("kraken", "vars.x == node.name"), true, true),
+            (("kraken", "vars[vars.y] == node['name']"), true, true),
+            (("kraken", "vars.items() | length > 1"), true, false),
+            (("kraken", "node.cfg.vars.y == 1"), true, true),
+            (("ansible", "y == 1"), false, false),
+            (("ansible", "alias == 1"), true, false),
+            (("ansible", "host == y"), false, true),
+            (("ansible", "lookup('vars', y)"), true, true),
+        ] {
+            let job = narrowed(when, "n1", "a");
+            assert_eq!(job != narrowed(when, "n1", "b"), reads_x, "{when:?}");
+            assert_eq!(job != narrowed(when, "n2", "a"), reads_name, "{when:?}");
+        }
+    }
 }
