@@ -186,6 +186,7 @@ impl Handler<Poll> for External {
             return Pending(self.session.while_open(self.session.clone().poll(poll.objects)));
         };
         if self.polling.as_ref().is_some_and(|it| !it.is_finished()) {
+            poll.objects.iter().for_each(|it| self.session.kit.reporter.missed(it.uid));
             return Pending(self.session.while_open(async {}));
         }
         // A poll that waits behind a long change is no fault of the program.

@@ -78,6 +78,11 @@ async fn a_write_warns_if_it_may_stop_or_remove_instances() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_trust_values_that_a_failed_poll_has_left() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "failed_poll").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

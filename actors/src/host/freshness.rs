@@ -1,5 +1,5 @@
 //! Makes sure that a node's status rests on recent polls before the node confirms it. A quiet node
-//! polls seldom, a poll may hang, and a comparison may have found what no poll has seen yet.
+//! polls seldom, a poll may hang or fail, and a comparison may have found what no poll has seen yet.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -44,7 +44,7 @@ impl HostHandle {
             let stale = self.ask(With(ModuleHost::refresh), HOST_TIMEOUT).await;
             let Some(module) = stale.ok_or("its agent is still starting")? else { return Ok(()) };
             if Instant::now() >= deadline {
-                return Err(format!("module {module} has not finished its poll"));
+                return Err(format!("module {module} has not completed a recent poll"));
             }
             sleep(POLL_GAP).await;
         }

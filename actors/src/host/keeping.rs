@@ -138,10 +138,11 @@ impl ModuleHost {
         } else {
             self.shared.objects().looked_at_of(&slot.looks, &hinted)
         };
-        let is_own = node.is_some_and(|node| objects.iter().any(|it| it.uid == node.uid));
-        if is_own {
+        let own = node.map(|it| it.uid).filter(|uid| objects.iter().any(|it| it.uid == *uid));
+        if own.is_some() {
             slot.polls.begin_own(now);
         }
+        slot.panel().take_missed();
         let looking = look(running.poll.clone(), Poll { objects }, slot.ends.lost.clone());
         let generation = slot.supervision.generation();
         let name = name.clone();
@@ -151,8 +152,12 @@ impl ModuleHost {
             if let Some(slot) = host.slots.get_mut(&name)
                 && slot.supervision.generation() == generation
             {
-                if is_own && conduct == Conduct::Answered {
-                    slot.polls.answered_own(now);
+                match own.filter(|_| conduct == Conduct::Answered) {
+                    Some(uid) if slot.panel().take_missed().contains(&uid) => {
+                        slot.polls.missed_own(now);
+                    }
+                    Some(_) => slot.polls.answered_own(now),
+                    None => {}
                 }
                 slot.polls.ended(now);
             }

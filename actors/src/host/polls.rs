@@ -19,6 +19,9 @@ const SETTLE_MS: u64 = 200;
 const GRACE_MS: u64 = 1_000;
 /// How long that is at most once the next poll has begun, in milliseconds. That one may hang.
 const RUNNING_MS: u64 = 10_000;
+/// The pause before a failed poll is repeated for a confirmation, in milliseconds. Quick repeats
+/// would use up the failures that a module tolerates.
+const RETRY_MS: u64 = 5_000;
 
 /// The looks of one module.
 #[derive(Debug, Clone)]
@@ -117,11 +120,16 @@ impl Polls {
     /// The module has answered that poll.
     pub(crate) fn answered_own(&mut self, now: Millis) {
         if self.count > self.outdated {
-            let start =
-                if now < self.current.end { self.current.start } else { now.after_ms(SETTLE_MS) };
+            let goes_on = now < self.current.end && !self.current.is_empty();
+            let start = if goes_on { self.current.start } else { now.after_ms(SETTLE_MS) };
             let end = self.every_ms.map_or(Millis::NEVER, |it| now.after_ms(it + GRACE_MS));
             self.current = start..end;
         }
+    }
+
+    /// The module has answered that poll without observing the node.
+    pub(crate) fn missed_own(&mut self, now: Millis) {
+        self.current = now.after_ms(RETRY_MS)..now.after_ms(RETRY_MS);
     }
 
     /// A comparison has found a difference that the polls so far may have missed.
@@ -228,6 +236,17 @@ mod tests {
         polls.answered_own(soon);
         polls.ended(soon);
         assert!(polls.needs_poll(soon), "that poll began too early");
+    }
+
+    #[test]
+    fn a_failed_poll_ends_the_result_and_is_repeated_after_a_pause() {
+        let (mut polls, soon) = (looked_once(), T0.after_ms(SETTLE_MS));
+        polls.answered_own(T0);
+        polls.missed_own(soon);
+        assert!(!polls.is_current(soon) && !polls.needs_poll(soon));
+        assert!(polls.needs_poll(soon.after_ms(RETRY_MS)));
+        polls.answered_own(soon);
+        assert!(polls.is_current(soon.after_ms(SETTLE_MS)));
     }
 
     #[test]

@@ -2,12 +2,12 @@
 //! copies that into the Dsc of the node a few times a second, however often it changes.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use kraken_engine::model::{
-    id::Name,
+    id::{Name, Uid},
     program::path_of,
     value::{Finite, Value},
 };
@@ -36,6 +36,8 @@ struct Shown {
     failure: Option<String>,
     /// Why it sees nothing, although it runs.
     blindness: Option<String>,
+    /// The objects whose earlier values the last poll has left in place without checking them.
+    missed: BTreeSet<Uid>,
 }
 
 impl Panel {
@@ -82,6 +84,14 @@ impl Panel {
 
     pub(crate) fn blindness(&self) -> Option<String> {
         self.shown().blindness.clone()
+    }
+
+    pub(super) fn miss(&self, uid: Uid) {
+        self.shown().missed.insert(uid);
+    }
+
+    pub(crate) fn take_missed(&self) -> BTreeSet<Uid> {
+        std::mem::take(&mut self.shown().missed)
     }
 
     /// A new release takes over the log alone.

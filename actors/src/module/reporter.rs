@@ -153,6 +153,12 @@ impl Reporter {
         self.panel.set_blindness(why.map(|why| self.secrets.mask(why)));
     }
 
+    /// Says that this poll has not observed an object, whose earlier values stay. `kraken wait`
+    /// then waits for a later poll.
+    pub fn missed(&self, uid: Uid) {
+        self.panel.miss(uid);
+    }
+
     /// Begins an observation of data that was read `age` ago.
     pub fn look_since(&self, age: Duration) -> Look {
         Look { reporter: self.clone(), stamp: self.stamps.since(age) }

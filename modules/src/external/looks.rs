@@ -126,6 +126,8 @@ impl Session {
             if let Some(seen) = self.looks.count(object, seen) {
                 is_news = true;
                 self.report(&look, object.uid, seen).await;
+            } else {
+                self.kit.reporter.missed(object.uid);
             }
         }
         self.looks.has_seen.update(|has| has || sees);

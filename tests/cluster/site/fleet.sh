@@ -561,7 +561,7 @@ failed_module() {
   # Its poll hangs, and nothing has timed out yet.
   touch hang
   soon test -e hanging
-  soon exits 3 'module rules has not finished its poll' kraken wait n1 --timeout 1s
+  soon exits 3 'module rules has not completed a recent poll' kraken wait n1 --timeout 1s
   kraken wait n1 --for attached --timeout 5s
   rm hang
   converged n1
@@ -575,6 +575,21 @@ failed_module() {
   soon says 'kraken_objects_failing 1' kraken_metrics
   rm broken
   PATIENCE=150 converged n1
+}
+
+# A module program keeps its values over two failed polls.
+failed_poll() {
+  kraken module new room --lang python
+  echo 20 >sensor
+  sed -i "s|default: sensor|default: $PWD/sensor|" room/module.yaml
+  kraken module add room
+  kraken set n1 room=WARM
+  converged n1
+  rm sensor
+  soon says 'poll failed' kraken get nodes n1 -o json
+  exits 3 '' kraken wait n1 --timeout 1s
+  echo 20 >sensor
+  converged n1
 }
 
 wait_for_relabelled_nodes() {
