@@ -83,6 +83,16 @@ async fn wait_does_not_trust_values_that_a_failed_poll_has_left() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_names_the_lasting_effects_of_versions_in_between() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_of_lasting_effects").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_restores_the_instances_of_a_failed_list() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_of_a_failed_list").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 pub use self::{
     declaration::{OnLeave, Place, ResourceType, Setting},
-    departure::{Transition, add_outlines, irreversible, outlines},
+    departure::{Transition, add_outlines, irreversible, irreversible_part, outlines},
     identity::{describe_conflict, disagreement, dropped_revocations, removed},
     mark::{RETURNED, latest_undo, outstanding, written_at},
     order::{Followers, Order, Wait, followers, handovers, order, successors},

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     alteration::{Alteration, LabelChange, PathChange, Turn},
-    interim::{Interim, Left, Passing},
+    interim::{Interim, Left, Passing, Remains},
     replay::{AtThatTime, Replay, Replayed},
     rollback::{Unrestorable, rollback, rolled_back},
     versions::{Blame, Deed, Version, Versions, blame},

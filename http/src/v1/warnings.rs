@@ -26,11 +26,9 @@ mod side_effects;
 mod slips;
 pub(crate) mod unapplied;
 
-use std::collections::BTreeSet;
-
 use kraken_engine::{
     model::{data::Tag, dsc::Dsc, object::Object, resource, state::State},
-    store::Store,
+    store::{Store, history::Remains},
 };
 
 use self::report::Report;
@@ -181,6 +179,7 @@ pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<
     let write = Write { scope, before, after, edits: &scope.edits(before, after) };
     [
         side_effects::all_departures,
+        profiles::restored_late,
         machines::shrinking,
         machines::unprotected,
         side_effects::scaling_down,
@@ -192,12 +191,12 @@ pub(crate) fn side_effects(scope: &Scope, before: &Store, after: &Store) -> Vec<
 }
 
 /// The warnings of an undo about resources that have left before it: those with `onLeave: KEEP`,
-/// instances, and those that a rollback to an earlier revision may have restored.
-pub(crate) fn of_interim(
-    kept: &BTreeSet<String>,
-    gone: &BTreeSet<String>,
-    has_overshot: bool,
-) -> Vec<String> {
+/// instances, irreversible ones, and those that an earlier rollback may have restored.
+pub(crate) fn of_interim(remains: &Remains, has_overshot: bool) -> Vec<String> {
+    let Remains { kept, unrestored: gone, lasting } = remains;
+    let lasting = (!lasting.is_empty()).then(|| {
+        format!("the effects that {} had meanwhile are not undone", report::list(lasting))
+    });
     let gone = (!gone.is_empty()).then(|| {
         format!(
             "{} may have had other instances meanwhile, which this does not restore; \
@@ -214,7 +213,7 @@ pub(crate) fn of_interim(
     });
     let overshot = "an earlier rollback went further back; undeclared resources that it has already \
                     restored stay so, and `kraken resource saved` lists their versions";
-    kept.into_iter().chain(gone).chain(has_overshot.then(|| overshot.to_owned())).collect()
+    [kept, gone, lasting, has_overshot.then(|| overshot.to_owned())].into_iter().flatten().collect()
 }
 
 /// The warnings that `why` shows for an object.

@@ -161,6 +161,46 @@ rollback_of_gone_instances() {
   grep -x old typo
 }
 
+# What came and went in between may have had effects that no node can take back.
+rollback_of_lasting_effects() {
+  local before list
+  items() {
+    evaluated 'expressions: true' "vars: {names: [$1]},
+      files: {f: {forEach: vars.names, path: '$PWD/{{ item }}', content: new, save: false}},
+      execs: {e: {forEach: vars.names, apply: [touch, '$PWD/{{ item }}.ran'], check: [test, -e, '$PWD/{{ item }}.ran']}${2:+, $2}}"
+    converged n1
+  }
+  kraken label n1 role=web
+  echo old >typo
+  items one
+  before=$(revision)
+  items one,typo "once: {apply: [touch, '$PWD/once'], check: [test, -e, '$PWD/once']}"
+  says 'effects of files/f/save are not undone' kraken rollback "$before" --all --plan
+  items one
+  list='effects that execs/e--typo, execs/once, files/f--typo-*/save had meanwhile are not undone'
+  says "$list" kraken rollback "$before" --all --plan
+  # Somebody else may have changed the file since it left.
+  fails 'also restores*Continue?' typed n "exec kraken rollback $before --all"
+  says "$list" kraken rollback "$before" --all
+}
+
+rollback_of_a_failed_list() {
+  local before
+  items() { evaluated 'expressions: true' "vars: {names: $1}, files: {f: {forEach: vars.names, path: '$PWD/{{ item }}', content: new}}"; }
+  kraken label n1 role=web
+  echo old >two
+  items '[one]'
+  before=$(revision)
+  items '[one, two]'
+  converged n1
+  kraken set profile/web node/vars/names=text
+  soon says 'should be a list' kraken why n1
+  says 'f--two-* is no longer managed: it is restored' kraken rollback "$before" --all --plan
+  kraken rollback "$before" --all
+  converged n1
+  grep -x old two
+}
+
 # The canary has had a mistyped item and its correction; the other node has had neither.
 undo_of_a_corrected_item() {
   items() {

@@ -452,22 +452,24 @@ fn identity_keys(of: &ResourceType) -> impl Iterator<Item = &str> {
     of.settings.iter().filter(|it| it.1.identity).map(|it| it.0.as_str())
 }
 
-/// The paths of `from` whose change to `to` leaves effects that cannot be undone: whole resources
-/// such as `execs/setup`, or settings such as `packages/jq/version`.
+/// The resource or the setting at a path, if its effects cannot be undone: a whole resource such as
+/// `execs/setup`, or a setting such as `packages/jq/version`.
+pub fn irreversible_part<'a>(schema: &Schema, path: &'a str) -> Option<&'a str> {
+    let ((prefix, key), of) = (super::split(path)?, schema.resource_type(path)?);
+    let part =
+        if of.irreversible { prefix } else { of.setting_at(key)?.irreversible.then_some(path)? };
+    Some(part.trim_matches('/'))
+}
+
+/// Those parts of `from` that a change to `to` affects. Any change of a prototype may do so.
 pub fn irreversible(schema: &Schema, from: &State, to: &State) -> BTreeSet<String> {
-    let changed = from.iter().filter(|(path, value)| {
-        to.get(path.as_str()) != Some(*value)
-            || super::split(path.as_str()).is_some_and(|it| is_observed(to, it.0))
+    let changed = from.iter().filter_map(|(path, value)| {
+        let (prefix, _) = super::split(path.as_str())?;
+        let part = irreversible_part(schema, path.as_str())?;
+        let is_changed = to.get(path.as_str()) != Some(value)
+            || is_observed(to, prefix)
+            || is_prototype(from, prefix) && !from.below(prefix).eq(to.below(prefix));
+        (is_changed && !is_observed(from, prefix)).then(|| part.to_owned())
     });
-    let name = |path: &str| {
-        let (prefix, key) = super::split(path)?;
-        let of = schema.resource_type(prefix).filter(|_| !is_observed(from, prefix))?;
-        let part = if of.irreversible {
-            prefix
-        } else {
-            of.setting_at(key)?.irreversible.then_some(path)?
-        };
-        Some(part.trim_matches('/').to_owned())
-    };
-    changed.filter_map(|(path, _)| name(path.as_str())).collect()
+    changed.collect()
 }

@@ -3,10 +3,11 @@
 
 mod instances;
 mod left;
+mod remains;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::{instances::Passing, left::Left};
+pub use self::{instances::Passing, left::Left, remains::Remains};
 use super::{Past, Record};
 use crate::{
     model::{
@@ -47,6 +48,8 @@ struct Enforced {
     outlines: State,
     /// The prefixes of the resources with `onLeave: KEEP`.
     kept: BTreeSet<String>,
+    /// The values whose effects are irreversible.
+    lasting: State,
     /// By prefix.
     prototypes: BTreeMap<String, instances::Shape>,
     /// The paths and values of each variable, as text.
@@ -98,12 +101,14 @@ impl Enforced {
         let cfg = resource::without(&cfg, |it| prototypes.contains(it));
         let mut kept = resource::prefixes(&cfg);
         kept.retain(|it| cfg.text(&format!("{it}onLeave")) == Some("KEEP"));
+        let lasting = cfg.filtered(|it| resource::irreversible_part(schema, it.as_str()).is_some());
         let selector = object.cfg.text("/selector").filter(|_| !is_node).map(str::parse);
         Some(Self {
             labels: object.labels.clone(),
             selector: selector.transpose().ok()?,
             outlines: if cfg.is_empty() { State::new() } else { resource::outlines(schema, &cfg) },
             kept: kept.into_iter().map(str::to_owned).collect(),
+            lasting,
             prototypes: shapes,
             vars,
         })
@@ -162,7 +167,7 @@ fn mark_turns(resources: &mut State, versions: &[&Enforced]) {
 struct Found<'a> {
     schema: &'a Schema,
     former: Vec<Former>,
-    kept: BTreeSet<String>,
+    remains: Remains,
 }
 
 impl Found<'_> {
@@ -185,10 +190,15 @@ impl Found<'_> {
             );
         }
         mark_turns(&mut resources, versions);
-        let nodes: Vec<Uid> = nodes.take_while(|_| !resources.is_empty()).collect();
+        let none = State::new();
+        let ends = [then, now].map(|it| it.as_ref().map_or(&none, |it| &it.lasting));
+        let lasting = remains::lasting(self.schema, versions.iter().map(|it| &it.lasting), ends);
+        let is_needed = !resources.is_empty() || !lasting.is_empty();
+        let nodes: Vec<Uid> = nodes.take_while(|_| is_needed).collect();
         if nodes.is_empty() {
             return;
         }
+        self.remains.lasting.extend(lasting);
         // The last version says whether it was handed over to somebody else.
         let is_kept = |prefix: &str| {
             let last = versions.iter().rfind(|it| resource::exists(&it.outlines, prefix));
@@ -199,7 +209,7 @@ impl Found<'_> {
                     .all(|it| !resource::exists(&it.outlines, prefix))
         };
         let kept = resource::prefixes(&resources).into_iter().filter(|it| is_kept(it));
-        self.kept.extend(kept.map(|it| it.trim_matches('/').to_owned()));
+        self.remains.kept.extend(kept.map(|it| it.trim_matches('/').to_owned()));
         let resources = resource::without(&resources, is_kept);
         if !resources.is_empty() {
             self.former.push(Former { profile: profile.cloned(), nodes, resources });
@@ -249,16 +259,16 @@ impl Interim {
         self.versions.get(key).into_iter().flatten().map(|it| &it.1)
     }
 
-    /// Returns the resources to restore, and the names of those that `onLeave: KEEP` excludes.
+    /// Returns the resources to restore, and those that stay.
     pub fn former(
         &self,
         past: &Past,
         store: &Store,
         wanted: impl Fn(&Object) -> bool,
-    ) -> (Vec<Former>, BTreeSet<String>) {
+    ) -> (Vec<Former>, Remains) {
         let schema = store.catalog().node_schema().filter(|_| store.level >= RESOURCE_LEVEL);
         let Some(schema) = schema else { return <_>::default() };
-        let mut found = Found { schema, former: Vec::new(), kept: BTreeSet::new() };
+        let mut found = Found { schema, former: Vec::new(), remains: Remains::default() };
         let ends = |key: &ObjectRef| Enforced::ends(past, store, key);
         let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();
         let keys = store.of_kind(inherit::PROFILE_KIND).map(|it| &it.key);
@@ -299,7 +309,7 @@ impl Interim {
         if !nodes.is_empty() {
             found.former.push(Former { profile: None, nodes, resources: State::new() });
         }
-        (found.former, found.kept)
+        (found.former, found.remains)
     }
 
     /// Whether a write in between was a rollback or an undo.

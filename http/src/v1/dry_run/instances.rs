@@ -33,7 +33,12 @@ fn leaving(store: &Store, (old, new): (&State, &State), dsc: &Dsc) -> Vec<String
     for name in expression::unknowns(old).map(|it| it.0).filter(is_mended) {
         let start = format!("/{name}");
         let of = store.catalog().node_schema().and_then(|it| it.resource_type(&start));
+        let is_undo =
+            new.get(expression::UNDO).is_some_and(|it| old.get(expression::UNDO) != Some(it));
         let fate = match of.map(|it| it.on_leave) {
+            _ if is_undo && of.is_some_and(|it| !it.irreversible && !it.process) => {
+                "it is restored from what the node has saved"
+            }
             Some(OnLeave::Remove) => "it is removed if Kraken created it, unless it has an onLeave",
             _ => "it stays as it is, unless it has an onLeave",
         };

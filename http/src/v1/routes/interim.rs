@@ -21,7 +21,7 @@ use kraken_engine::{
     },
     store::{
         Store,
-        history::{self, Interim, Left, Passing, Past},
+        history::{self, Interim, Left, Passing, Past, Remains},
     },
 };
 use kraken_template::Expressions;
@@ -46,14 +46,12 @@ type Seen = BTreeMap<Uid, Arc<Dsc>>;
 #[derive(Default)]
 struct Found {
     former: Vec<Former>,
-    kept: BTreeSet<String>,
-    unrestored: BTreeSet<String>,
+    remains: Remains,
 }
 
 impl Found {
-    fn add(&mut self, node: Uid, Left { outlines, kept, unrestored }: Left) {
-        self.kept.extend(kept);
-        self.unrestored.extend(unrestored);
+    fn add(&mut self, node: Uid, Left { outlines, remains }: Left) {
+        self.remains.add(remains);
         match self.former.last_mut() {
             _ if outlines.is_empty() => {}
             Some(last) if last.resources == outlines => last.nodes.push(node),
@@ -74,7 +72,7 @@ fn left(schema: &Schema, prototypes: &BTreeSet<String>, versions: &[Instances]) 
                 // The node has kept what it had.
                 Some(Err(Unknown::Failed(_))) => all.last().cloned().unwrap_or_default(),
                 Some(Err(Unknown::Pending)) => {
-                    left.unrestored.insert(prototype.trim_matches('/').to_owned());
+                    left.remains.unrestored.insert(prototype.trim_matches('/').to_owned());
                     State::new()
                 }
             });
@@ -135,17 +133,18 @@ impl Time {
             interim.see(&record, at, &self.store, &wanted);
             ControlFlow::Continue(())
         })?;
-        let (mut former, mut kept) = interim.former(&past, &self.store, &wanted);
+        let (mut former, mut remains) = interim.former(&past, &self.store, &wanted);
         let passing = interim.passing(&past, &self.store, &wanted);
         // What an undo in between has restored, somebody else may have changed since.
         let evaluates = !passing.prototypes.is_empty() && !interim.has_undo();
         let found = evaluates.then(|| self.left_instances((&past, &passing), &wanted, seen));
-        let found = found.flatten().unwrap_or_else(|| {
+        if let Some(found) = found.flatten() {
+            former.extend(found.former);
+            remains.add(found.remains);
+        } else {
             let names = passing.prototypes.iter().map(|it| it.trim_matches('/').to_owned());
-            Found { unrestored: names.collect(), ..Found::default() }
-        });
-        former.extend(found.former);
-        kept.extend(found.kept);
-        Ok((past, former, warnings::of_interim(&kept, &found.unrestored, interim.has_overshot())))
+            remains.unrestored.extend(names);
+        }
+        Ok((past, former, warnings::of_interim(&remains, interim.has_overshot())))
     }
 }

@@ -2,18 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{resource, schema::Schema, state::State};
+use super::{Remains, remains::lasting};
+use crate::model::{path::Path, resource, schema::Schema, state::State, template::CONTEXT};
 
 /// What an undo is to restore on one node, although neither end has it.
 #[derive(Debug, Default)]
 pub struct Left {
     /// The [outlines](resource::outlines) of the instances.
     pub outlines: State,
-    /// Those that `onLeave: KEEP` excludes, as `TYPE/NAME`.
-    pub kept: BTreeSet<String>,
-    /// The prototypes with an earlier thing or setting that has no key of its own for a tombstone,
-    /// as `TYPE/NAME`.
-    pub unrestored: BTreeSet<String>,
+    /// What it cannot restore.
+    pub remains: Remains,
 }
 
 impl Left {
@@ -30,6 +28,12 @@ impl Left {
         for (thing, prefix) in things.iter().flatten() {
             names.entry(prefix).or_default().insert(thing);
         }
+        // A context changes with any variable.
+        let is_setting = |it: &Path| resource::split(it.as_str()).is_some_and(|it| it.1 != CONTEXT);
+        let settings: Vec<_> = versions.iter().map(|it| it.filtered(is_setting)).collect();
+        if let [then, between @ .., now] = &settings[..] {
+            self.remains.lasting.extend(lasting(schema, between.iter(), [then, now]));
+        }
         let last = versions.len().saturating_sub(1);
         for (index, cfg) in versions.iter().enumerate().take(last).skip(1) {
             for (thing, prefix) in &things[index] {
@@ -45,7 +49,7 @@ impl Left {
                 if has_left && *prefix != prototype && names[prefix].len() == 1 {
                     self.restore(schema, prefix, &cfg.section(prefix));
                 } else if has_left || !settings.all(|it| is_at_an_end(it.0)) {
-                    self.unrestored.insert(prototype.trim_matches('/').to_owned());
+                    self.remains.unrestored.insert(prototype.trim_matches('/').to_owned());
                 }
             }
         }
@@ -56,10 +60,10 @@ impl Left {
         let name = prefix.trim_matches('/');
         if instance.text(&format!("{prefix}onLeave")) == Some("KEEP") {
             self.outlines.put(prefix.trim_end_matches('/'), None);
-            self.kept.insert(name.to_owned());
+            self.remains.kept.insert(name.to_owned());
         } else {
             resource::add_outlines(&mut self.outlines, &resource::outlines(schema, instance));
-            self.kept.remove(name);
+            self.remains.kept.remove(name);
         }
     }
 }
