@@ -426,6 +426,21 @@ async fn a_fix_for_the_canary_alone_does_not_end_its_failure() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stopping_what_has_failed_does_not_end_the_failure() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "idle_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn observing_what_has_failed_does_not_end_the_failure() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "observing_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_setting_is_no_correction_after_a_local_fix() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "other_setting_after_a_local_fix").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fix_right_after_the_canarys_failure_does_not_hide_it() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "prompt_local_fix").await
 }

@@ -1,5 +1,5 @@
 //! Makes sure that a node's status rests on recent polls before the node confirms it. A quiet node
-//! polls seldom, a poll may hang or fail, and a comparison may have found what no poll has seen yet.
+//! polls seldom, a poll may hang or fail, and a comparison may have found what no poll has seen.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -199,8 +199,8 @@ pub(crate) fn of_interim(remains: &Remains, has_overshot: bool) -> Vec<String> {
     });
     let gone = (!gone.is_empty()).then(|| {
         format!(
-            "{} may have had other instances meanwhile, which this does not restore; \
-             `kraken resource saved NODE RESOURCE` finds their originals",
+            "{} may have had other instances or settings meanwhile, which this does not \
+             restore; `kraken resource saved NODE RESOURCE` finds their originals",
             report::list(gone)
         )
     });

@@ -899,6 +899,56 @@ local_fix() {
   holds n3 conf good
 }
 
+# A service that crashes on its file.
+reads_conf() {
+  profile app role=app "files: {conf: {path: '$PWD/\${node.name}.conf', content: $1}}, services: {app: {command: sh,
+    args: [-c, 'grep -q bad $PWD/\${node.name}.conf || exec sleep 300'], restartOn: [files/conf]}}"
+}
+
+fails_on_bad_conf() {
+  kraken label 'n[1-3]' role=app
+  reads_conf good
+  converged 'n[1-3]'
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 2s}}'
+  reads_conf bad
+  soon says Stopped kraken rollout status
+}
+
+stays_stopped() {
+  sleep 6
+  says Stopped kraken rollout status
+  grep good n2.conf
+  grep good n3.conf
+}
+
+idle_canary() {
+  fails_on_bad_conf
+  kraken set 'n[1-3]' services/app/state=STOP
+  soon says 'Stopped*n1: *no longer runs what has failed' kraken rollout status
+  stays_stopped
+  reads_conf better
+  kraken rollout status --wait
+  grep better n3.conf
+}
+
+observing_canary() {
+  fails_on_bad_conf
+  kraken set 'n[1-3]' mode=observe
+  soon says 'Stopped*n1: *no longer runs what has failed' kraken rollout status
+  stays_stopped
+}
+
+other_setting_after_a_local_fix() {
+  fails_on_bad_conf
+  kraken set n1 files/conf/content=good
+  soon grep good n1.conf
+  kraken set profile/app node/files/conf/mode=0640
+  stays_stopped
+  reads_conf better
+  kraken rollout status --wait
+  grep better n3.conf
+}
+
 # A script fixes the canary as soon as it fails, before the leader has committed the failure.
 prompt_local_fix() {
   staged 'canary: 1 1h'

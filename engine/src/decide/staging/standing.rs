@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     check::{self, DueCheck},
-    coverage::poor_canaries,
+    coverage::{has_idle_culprit, poor_canaries},
     trial::{CutOff, Facts, Health, is_failing},
     variants::{Proof, Variants},
 };
@@ -142,7 +142,7 @@ impl Standing {
         this.count_waiting(policy, reachable);
         for (uid, trial) in &change.trials {
             if this.is_inconclusive(facts, (*uid, trial)) {
-                this.set_aside(trial);
+                this.set_aside(facts, (*uid, trial));
             } else {
                 this.judge(facts, (*uid, trial), policy, (bake, is_due));
             }
@@ -180,15 +180,28 @@ impl Standing {
             || self.stage.is_some()
                 && (self.poor_canaries.contains(&uid)
                     || self.asleep.contains(&uid) && !self.change.waiting.is_empty())
-            || is_parked_since(facts, &self.change, (uid, trial));
+            || is_parked_since(facts, &self.change, (uid, trial))
+            || self.hides_failure(facts, (uid, trial));
         differs && matches!(facts.health(uid, trial), Health::Converged(_))
     }
 
+    /// Whether a failed node no longer runs what has failed, while others wait for the change.
+    fn hides_failure(&self, facts: &Facts<'_>, node: (Uid, &Trial)) -> bool {
+        self.change.is_staged()
+            && !self.change.waiting.is_empty()
+            && has_idle_culprit(facts.store, &self.change, node)
+    }
+
     /// Counts such a node as failed if it has failed. Otherwise another canary takes its place.
-    fn set_aside(&mut self, trial: &Trial) {
+    fn set_aside(&mut self, facts: &Facts<'_>, node @ (_, trial): (Uid, &Trial)) {
         if let Some(why) = &trial.verdict.failure {
-            let since = "; it has converged since, but after a write that other nodes do not get";
-            let since = if trial.has_local_fix { since } else { "" };
+            let since = if trial.has_local_fix {
+                "; it has converged since, but after a write that other nodes do not get"
+            } else if self.hides_failure(facts, node) {
+                "; it has converged since, but no longer runs what has failed"
+            } else {
+                ""
+            };
             self.failed.insert(trial.name.clone(), format!("{why}{since}"));
         } else if self.has_waiting && self.stage.is_some() {
             self.begun -= 1;

@@ -8,6 +8,7 @@
 //! | takes it from a node that has it | loses that proof, but keeps a failure |
 //! | gives it to one more node | waits for that node too |
 //! | changes a failed node, and not the waiting ones | keeps that failure |
+//! | later changes only other settings of the failed resource | keeps it too |
 //! | does anything else | stays as it is |
 
 use std::{
@@ -34,6 +35,7 @@ use crate::{
     model::{
         id::{Name, Revision, Uid},
         inherit,
+        path::Path,
     },
     store::{Change, Store},
 };
@@ -372,8 +374,12 @@ impl<'a> Recorder<'a> {
             && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
         // A new template says nothing about the secret or the list of nodes that it reads.
         let has_input = old.units.iter().any(is_input);
+        let unmended = unmended(old, touched);
+        let stays = |path: &Path| {
+            is_apart || has_input && is_context(path) || unmended.contains(resource_of(path))
+        };
         let is_replaced = |unit: &Unit| {
-            self.replaces(unit) && !is_apart && !(has_input && is_context(&unit.0))
+            self.replaces(unit) && !stays(&unit.0)
                 || has_all
                     && !is_context(&unit.0)
                     && rewritten.contains(&(resource_of(&unit.0), &unit.1))
@@ -433,6 +439,19 @@ impl<'a> Recorder<'a> {
             self.changes.iter().filter(is_part).map(|it| (it.object().key.clone(), Edit::of(it)));
         edits.filter(|it| !it.1.is_empty()).collect()
     }
+}
+
+/// The resources of a change whose values a write leaves as they are, if its failed canary has a
+/// local fix. A new version of them would try the failed values on another node.
+fn unmended<'a>(change: &'a StagedChange, touched: &BTreeSet<&Unit>) -> BTreeSet<&'a str> {
+    if !change.trials.values().any(|it| it.has_local_fix && it.verdict.failure.is_some()) {
+        return BTreeSet::new();
+    }
+    let mut all = change.resources();
+    for (path, ..) in touched.iter().filter(|it| !is_context(&it.0) && change.has_path(&it.0)) {
+        all.remove(resource_of(path));
+    }
+    all
 }
 
 /// Whether a write changes all nodes of an earlier change.
