@@ -586,7 +586,7 @@ failed_poll() {
   kraken set n1 room=WARM
   converged n1
   rm sensor
-  soon says 'poll failed' kraken get nodes n1 -o json
+  soon says FileNotFoundError kraken get nodes n1 -o json
   exits 3 '' kraken wait n1 --timeout 1s
   echo 20 >sensor
   converged n1
