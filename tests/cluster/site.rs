@@ -93,6 +93,11 @@ async fn a_rollback_restores_the_instances_of_a_failed_list() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_instance_can_return_before_the_node_has_undone_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "instance_returns_before_its_undo").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

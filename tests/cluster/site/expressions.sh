@@ -201,6 +201,28 @@ rollback_of_a_failed_list() {
   grep -x old two
 }
 
+# listed ITEMS [SETTINGS [OTHERS]]: a file for each item.
+listed() {
+  evaluated 'expressions: true' "vars: {names: [$1]}, ${3:+$3,}
+    files: {f: {forEach: vars.names, path: '$PWD/{{ item }}', content: new, ${2:-}}}"
+}
+
+instance_returns_before_its_undo() {
+  local before
+  kraken label n1 role=web
+  echo old >two
+  listed one
+  before=$(revision)
+  for names in one,two one; do listed $names && converged n1; done
+  echo mine >two
+  kraken freeze n1
+  kraken rollback "$before" --all
+  listed one,two
+  kraken thaw n1
+  converged n1
+  grep -x new two
+}
+
 # The canary has had a mistyped item and its correction; the other node has had neither.
 undo_of_a_corrected_item() {
   items() {

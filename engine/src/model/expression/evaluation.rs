@@ -271,7 +271,8 @@ fn sources(cfg: &State, prototype: &str) -> Vec<String> {
 
 /// A Cfg with instances in place of its prototypes, also where other resources name those.
 fn assemble(cfg: &State, instances: &BTreeMap<String, State>) -> State {
-    let mut all = resource::without(cfg, |it| is_prototype(cfg, it));
+    let names: BTreeSet<&str> = instances.values().flat_map(resource::prefixes).collect();
+    let mut all = resource::without(cfg, |it| is_prototype(cfg, it) || names.contains(it));
     for own in instances.values() {
         all.put_all(own);
     }

@@ -42,7 +42,8 @@ pub fn instances(
             None => prefix.to_owned(),
         };
         let reference = name.trim_matches('/');
-        if name != prefix && resource::exists(cfg, &name) {
+        // An undo may have left a tombstone of this very instance.
+        if name != prefix && resource::exists(cfg, &name) && !resource::is_leaving(cfg, &name) {
             return Err(format!("{reference} is declared already; rename one of them"));
         }
         if all.get(&name).is_some_and(|it| *it != own) {
