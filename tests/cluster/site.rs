@@ -98,6 +98,11 @@ async fn an_instance_can_return_before_the_node_has_undone_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_with_an_invalid_path_can_leave() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "correction_of_an_invalid_path").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

@@ -223,6 +223,20 @@ instance_returns_before_its_undo() {
   grep -x new two
 }
 
+correction_of_an_invalid_path() {
+  local before
+  kraken label n1 role=web
+  listed one
+  before=$(revision)
+  for mend in 'listed one' "kraken rollback $before --all"; do
+    listed one,a/../typo
+    soon says 'must not contain' kraken why n1
+    $mend
+    converged n1
+  done
+  [[ ! -e typo && -e one ]]
+}
+
 # The canary has had a mistyped item and its correction; the other node has had neither.
 undo_of_a_corrected_item() {
   items() {

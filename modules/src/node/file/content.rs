@@ -74,6 +74,10 @@ impl Keeper {
         let name = Name::new(name).map_err(|error| invalid(error.to_string()))?;
         let mut cfg = object.cfg.section(&format!("{TOP}/{name}/"));
         let is_released = cfg.is_true(&format!("{TOP}/{name}/released"));
+        if is_released && place(&self.node, &name, &cfg, self.folder.root()).is_err() {
+            // Nothing was written at an invalid path, which must not keep the file from leaving.
+            cfg.put(&format!("{TOP}/{name}/path"), None);
+        }
         let at = match is_released.then(|| self.folder.recorded_place(&name)).flatten() {
             Some(at) => at,
             None => place(&self.node, &name, &cfg, self.folder.root())
