@@ -103,6 +103,11 @@ async fn a_file_with_an_invalid_path_can_leave() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_restarts_what_follows_an_instance_that_has_left() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "restart_on_a_restored_instance").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

@@ -237,6 +237,20 @@ correction_of_an_invalid_path() {
   [[ ! -e typo && -e one ]]
 }
 
+restart_on_a_restored_instance() {
+  local before service="services: {web: {command: sh, restartOn: [files/f],
+    args: [-c, 'cat $PWD/two >$PWD/read; exec sleep 600']}}"
+  kraken label n1 role=web
+  echo old >two
+  listed one '' "$service"
+  before=$(revision)
+  for names in one,two one; do listed $names '' "$service" && converged n1; done
+  soon grep -x new read
+  kraken rollback "$before" --all
+  converged n1
+  soon grep -x old read
+}
+
 # The canary has had a mistyped item and its correction; the other node has had neither.
 undo_of_a_corrected_item() {
   items() {

@@ -16,6 +16,7 @@ use kraken_engine::{
         id::{Revision, Uid},
         manifest::NODE_KIND,
         object::Object,
+        resource::{self, Followers},
         schema::Schema,
         state::State,
     },
@@ -82,6 +83,14 @@ fn left(schema: &Schema, prototypes: &BTreeSet<String>, versions: &[Instances]) 
     left
 }
 
+/// What a change of these prototypes restarts or reloads.
+fn followers_of(schema: &Schema, cfg: &State, prototypes: &BTreeSet<String>) -> Followers {
+    let can_refresh = |it: &str| schema.resource_type(it).is_some_and(|it| it.refresh);
+    let mut all = resource::followers(cfg, can_refresh);
+    all.retain(|source, _| prototypes.contains(source));
+    all
+}
+
 impl Time {
     /// The instances that have come and gone; `None` if there are too many versions or nodes.
     fn left_instances(
@@ -106,15 +115,21 @@ impl Time {
         for node in self.store.of_kind(NODE_KIND) {
             in_time()?;
             let dsc = seen.get(&node.uid).map_or(&unseen, |it| it);
+            let mut followers = Vec::new();
             let versions = stores.iter_mut().map(|(store, expander)| {
                 let Some(node) = store.object(node.uid).map(|it| store.effective(it)) else {
                     return Instances::new();
                 };
+                followers.extend(followers_of(schema, &node.cfg, &passing.prototypes));
                 let own =
                     Expressions::of(schema, &node, dsc).only(|it| passing.prototypes.contains(it));
                 expander.expand(schema, &node.cfg, own.narrowed(&node.cfg))
             });
-            found.add(node.uid, left(schema, &passing.prototypes, &versions.collect::<Vec<_>>()));
+            let mut left = left(schema, &passing.prototypes, &versions.collect::<Vec<_>>());
+            for (prototype, followers) in followers {
+                left.add_followers(&prototype, &followers);
+            }
+            found.add(node.uid, left);
         }
         Some(found)
     }

@@ -3,7 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Remains, remains::lasting};
-use crate::model::{path::Path, resource, schema::Schema, state::State, template::CONTEXT};
+use crate::model::{
+    path::Path,
+    resource::{self, Refresh},
+    schema::Schema,
+    state::State,
+    template::CONTEXT,
+    value::Value,
+};
 
 /// What an undo is to restore on one node, although neither end has it.
 #[derive(Debug, Default)]
@@ -15,6 +22,25 @@ pub struct Left {
 }
 
 impl Left {
+    /// Has the restored instances of a prototype refresh what follows that prototype.
+    pub fn add_followers(&mut self, prototype: &str, followers: &[(String, Refresh)]) {
+        let start = [prototype.trim_end_matches('/'), resource::TREE_SEPARATOR].concat();
+        let mut lists = State::new();
+        for prefix in resource::prefixes(&self.outlines).iter().filter(|it| it.starts_with(&start))
+        {
+            for (key, refresh) in resource::NOTIFY_KEYS {
+                let path = [prefix, key].concat();
+                let added = followers.iter().filter(|it| it.1 == refresh);
+                let added = added.map(|it| it.0.trim_matches('/'));
+                let names: BTreeSet<&str> = self.outlines.texts(&path).chain(added).collect();
+                let list =
+                    (!names.is_empty()).then(|| names.into_iter().map(Value::from).collect());
+                lists.put(&path, list);
+            }
+        }
+        self.outlines.put_all(&lists);
+    }
+
     /// Adds a prototype. `versions` are its instances, from the revision of the undo until now.
     pub fn add(&mut self, schema: &Schema, prototype: &str, versions: &[State]) {
         let Some(of) = schema.resource_type(prototype) else { return };
