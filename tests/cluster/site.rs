@@ -108,6 +108,11 @@ async fn a_rollback_restarts_what_follows_an_instance_that_has_left() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_restores_a_block_that_was_removed_and_created_again() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "rollback_past_a_removed_and_created_block").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_variable_warns_of_the_instances_that_it_stops() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "warnings_of_mistyped_variables").await
 }

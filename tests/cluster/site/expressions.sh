@@ -251,6 +251,21 @@ restart_on_a_restored_instance() {
   soon grep -x old read
 }
 
+rollback_past_a_removed_and_created_block() {
+  local before state
+  kraken label n1 role=web
+  printf 'top\n# BEGIN KRAKEN a\nmine\n# END KRAKEN a\n' | tee original >conf
+  before=$(revision)
+  for state in ABSENT '' PRESENT ''; do
+    profile web role=web "vars: {x: 1}, ${state:+blocks: {a: {path: $PWD/conf, block: ours, state: $state\}\}}"
+    converged n1
+  done
+  not grep KRAKEN conf
+  kraken rollback "$before" --all
+  converged n1
+  diff original conf
+}
+
 # The canary has had a mistyped item and its correction; the other node has had neither.
 undo_of_a_corrected_item() {
   items() {

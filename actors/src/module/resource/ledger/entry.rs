@@ -412,7 +412,11 @@ impl Entry {
             if original.is_some_and(|it| it.exists) {
                 it.end();
             } else if original.is_some() {
-                it.added.clear();
+                // A rollback may still need what an earlier takeover has removed.
+                it.added.retain(|_, all| {
+                    all.retain(|added| added.0 < it.began);
+                    !all.is_empty()
+                });
             }
             (it.first, it.latest, it.removed, it.replaced) = <_>::default();
         }
