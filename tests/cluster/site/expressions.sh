@@ -101,6 +101,11 @@ warnings_of_leaving_instances() {
   says 'n1: this takes away services/web;' kraken label n1 maint=yes --plan
   says 'takes away files/f, services/web;' kraken delete profile/web --plan
   says 'takes away files/f, services/web;' kraken label n1 role=typo
+  kraken set n1 services/own/{when=true,state=RUN,command=sleep,args='["600"]'}
+  [[ $(kraken set n1 services/own- 2>&1) = 'warning: node n1: this takes away services/own;'* ]]
+  kraken label n1 role=web
+  listed KEEP,REMOVE "onLeave: '{{ item }}'"
+  says 'takes away files/f--remove-????????;' listed '' "onLeave: '{{ item }}'"
 }
 
 warnings_of_mistyped_variables() {

@@ -129,6 +129,7 @@ impl<'a> Versions<'a> {
                     let thing = of.identity(had, prefix);
                     match remaining.get(&thing) {
                         Some(is_absent) => *is_absent && !is_observed,
+                        None if had.text(&format!("{prefix}onLeave")) == Some("KEEP") => false,
                         None => self.is_cleaned(prototype) && !declared.contains(&thing),
                     }
                 };

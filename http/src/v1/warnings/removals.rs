@@ -1,9 +1,9 @@
 //! Warnings about desired state that a write removes.
 
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use kraken_engine::model::{
-    dsc::Dsc, manifest::Manifest, object::Object, path::Path, state::State,
+    dsc::Dsc, expression, manifest::Manifest, object::Object, path::Path, state::State,
 };
 use kraken_manifest::validation::check_key;
 
@@ -59,10 +59,17 @@ pub(super) fn left_behind(write: &Write<'_>, report: &mut Report) {
         let Edit { before: Some(before), after: Some(after), .. } = edit else { continue };
         let inherited = write.after.effective_cfg(after);
         let remaining = inherited.as_ref().unwrap_or(&after.cfg);
+        // Instances are cleaned up, and have their own warning.
+        let earlier = LazyCell::new(|| write.before.effective_cfg(before));
+        let was_prototype =
+            |it: &str| earlier.as_ref().is_some_and(|cfg| expression::is_prototype(cfg, it));
         for (top, active, outcome, remedy) in kinds.into_iter().filter(|_| after.key.is_node()) {
             let states = before.cfg.below(top).filter(|(_, value)| value.as_str() == Some(active));
             for (name, key) in states.filter_map(|(rest, _)| rest.split_once('/')) {
-                if key == "state" && remaining.get(&format!("{top}{name}/state")).is_none() {
+                if key == "state"
+                    && remaining.get(&format!("{top}{name}/state")).is_none()
+                    && !was_prototype(&format!("{top}{name}/"))
+                {
                     let text = format!("{top}{name} {outcome}; to remove it, set state {remedy}");
                     report.object(&after.key, text);
                 }
