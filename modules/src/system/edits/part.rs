@@ -28,18 +28,18 @@ pub(super) struct Pattern {
 
 impl Pattern {
     pub(super) fn new(key: &str, source: &str, dialect: Dialect) -> Result<Self, String> {
-        let regex = regex::compile(source);
+        let regex = regex::compile_for_lines(source);
         Ok(Self { regex: regex.map_err(|why| format!("{key}: {why}"))?, dialect })
     }
 
-    /// Whether a line matches without its ending, or with LF. In Python, `$` matches before that.
+    /// Whether a line matches without its ending, or with LF.
     pub(super) fn matches(&self, line: &[u8]) -> bool {
         self.regex.is_match(line) || self.regex.is_match(&[line, b"\n"].concat())
     }
 
     /// Whether a line with its ending matches as in Python, for which CR is a part of the line.
     pub(super) fn matches_whole(&self, line: &[u8]) -> bool {
-        line.strip_suffix(b"\n").map_or_else(|| self.regex.is_match(line), |it| self.matches(it))
+        self.regex.is_match(line)
     }
 
     /// The numbers of the lines that match.
@@ -174,5 +174,29 @@ impl Position {
         };
         let at = at.unwrap_or(file.len());
         at..at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_line_is_matched_as_in_python() {
+        for (source, line, expected) in [
+            ("^a$", "a\n", true),
+            ("^a$", "a", true),
+            ("^a$", "a\r\n", false),
+            ("^a$\n", "a\n", true),
+            ("^a$\n", "a", false),
+            ("^a\\n$", "a\n", true),
+            ("^a\\Z", "a\n", false),
+            ("^a\\Z", "a", true),
+            ("^$", "a\n", false),
+            ("^$", "\n", true),
+        ] {
+            let pattern = Pattern::new("match", source, Dialect::Ansible).unwrap();
+            assert_eq!(pattern.matches_whole(line.as_bytes()), expected, "{source:?} {line:?}");
+        }
     }
 }

@@ -17,6 +17,11 @@ pub fn compile(pattern: &str) -> Result<Regex> {
     compile_with(pattern, "$")
 }
 
+/// Compiles an expression for single lines with their line breaks, before which `$` matches too.
+pub fn compile_for_lines(pattern: &str) -> Result<Regex> {
+    compile_with(pattern, "(?m:$)")
+}
+
 /// `end` is what `$` becomes.
 fn compile_with(pattern: &str, end: &str) -> Result<Regex> {
     build(&translate(pattern, end)?).or_else(|error| {
