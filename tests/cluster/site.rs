@@ -461,6 +461,11 @@ async fn another_setting_is_no_correction_after_a_local_fix() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_hides_a_value_does_not_prove_it() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "partial_correction_after_a_local_fix").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fix_right_after_the_canarys_failure_does_not_hide_it() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "prompt_local_fix").await
 }

@@ -949,6 +949,22 @@ other_setting_after_a_local_fix() {
   grep better n3.conf
 }
 
+# The canary hides the bad value, so it cannot prove a new version that still has that.
+partial_correction_after_a_local_fix() {
+  kraken label 'n[1-3]' role=app
+  reads_conf good
+  converged 'n[1-3]'
+  kraken apply -f - <<<'{kind: policy, name: app, cfg: {selector: role=app, scope: all, canary: 1 2s}}'
+  kraken set profile/app node/files/conf/{content=bad,mode=0600}
+  soon says Stopped kraken rollout status
+  kraken set n1 files/conf/content=good
+  soon grep good n1.conf
+  kraken set profile/app node/files/conf/mode=0640
+  soon says 'Stopped*failed:*n2: ' kraken rollout status
+  sleep 4
+  grep good n3.conf
+}
+
 # A script fixes the canary as soon as it fails, before the leader has committed the failure.
 prompt_local_fix() {
   staged 'canary: 1 1h'

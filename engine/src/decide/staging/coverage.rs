@@ -58,7 +58,7 @@ pub(super) fn has_idle_culprit(
 }
 
 /// How many resources and modules of a change, and of those that it restarts or reloads, a node
-/// only observes or keeps stopped.
+/// only observes or keeps stopped, and how many of its values it hides.
 fn gaps(store: &Store, change: &StagedChange, node: &Arc<Object>) -> usize {
     let Some(schema) = store.catalog().node_schema() else { return 0 };
     let cfg = &store.effective(node).cfg;
@@ -71,6 +71,7 @@ fn gaps(store: &Store, change: &StagedChange, node: &Arc<Object>) -> usize {
     let refreshed = changed.iter().filter_map(|it| followers.get(*it)).flatten();
     let idle = changed.iter().copied().filter(|it| is_idle(it));
     idle.chain(refreshed.map(|it| it.0.as_str())).collect::<BTreeSet<_>>().len()
+        + change.hidden_by(node)
 }
 
 /// The nodes of a change that run less of it than one of those that wait for it. That one may be
@@ -84,7 +85,7 @@ pub(super) fn poor_canaries(
     let waiting = change.waiting.iter().filter_map(|it| store.object(*it));
     let mut alike = BTreeMap::<_, Vec<&Arc<Object>>>::new();
     for node in waiting.chain(change.trials.keys().filter_map(enforced)) {
-        alike.entry(determinants(node)).or_default().push(node);
+        alike.entry((determinants(node), change.hidden_by(node))).or_default().push(node);
     }
     if alike.len() < 2 {
         return BTreeSet::new();

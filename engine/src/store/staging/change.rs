@@ -258,6 +258,16 @@ impl StagedChange {
         tried.chain(self.exposed.values()).flatten()
     }
 
+    /// How many of its values from profiles a node hides with values of its own.
+    pub(crate) fn hidden_by(&self, node: &Object) -> usize {
+        let is_inherited = |path: &Path| {
+            let units = self.units.range((path.clone(), None, false)..);
+            units.take_while(|it| it.0 == *path).any(|it| it.1.is_some() && it.2)
+        };
+        let own = node.cfg.iter().take_while(|_| self.kind == Kind::Candidate);
+        own.filter(|it| is_inherited(it.0)).count()
+    }
+
     pub(crate) fn has_path(&self, path: &Path) -> bool {
         self.units.range((path.clone(), None, false)..).next().is_some_and(|it| it.0 == *path)
     }
