@@ -155,7 +155,7 @@ impl Args {
         let what = format!("{kind}s {}", self.r#for.done());
         let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
         let (mut standing, mut doubts) = (None::<Standing>, BTreeMap::new());
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut has_polled) = (BTreeSet::new(), false);
         while Instant::now() < deadline {
             let begun = Instant::now();
             let now = timeout_at(deadline, self.look(&client, &kind, &nodes, &mut seen)).await;
@@ -192,8 +192,14 @@ impl Args {
                 now.mark_unconfirmed(&doubts);
             }
             progress.detail(&what, now.done, now.total, &now.slowest(SystemTime::now()));
+            let is_resting = now.resting > 0 && !is_confirmed && start.elapsed() > PROBE_MAX;
             if standing.replace(now).is_none() {
                 client = patient(&client)?;
+            }
+            if is_resting && !std::mem::replace(&mut has_polled, true) {
+                // A quiet node may not have noticed yet that somebody has repaired it.
+                let all = BTreeMap::new();
+                drop(timeout_at(deadline, unconfirmed(&client, &nodes, &all, self.r#for)).await);
             }
             sleep_until(deadline.min(Instant::now() + pause(start.elapsed(), begun.elapsed())))
                 .await;

@@ -146,6 +146,16 @@ quiet() {
   kraken drift n1
   converged n1
   grep two n1.conf
+  # Nor does it hold on to a fault that somebody has repaired.
+  kraken set n1 files/conf/onDrift=REPORT
+  converged n1
+  put n1.conf drift
+  kraken drift n1
+  exits 3 'onDrift is REPORT' kraken wait n1 --timeout 6s
+  printf two >n1.conf
+  converged n1
+  kraken set n1 files/conf/onDrift-
+  converged n1
   put n1.conf drift
   put q1.jobs idle
   soon grep two n1.conf
