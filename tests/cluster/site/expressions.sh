@@ -105,7 +105,7 @@ warnings_of_leaving_instances() {
   [[ $(kraken set n1 services/own- 2>&1) = 'warning: node n1: this takes away services/own;'* ]]
   kraken label n1 role=web
   listed KEEP,REMOVE "onLeave: '{{ item }}'"
-  says 'takes away files/f--remove-????????;' listed '' "onLeave: '{{ item }}'"
+  says 'takes away files/f--REMOVE-????????;' listed '' "onLeave: '{{ item }}'"
 }
 
 warnings_of_mistyped_variables() {
@@ -128,6 +128,12 @@ warnings_of_mistyped_variables() {
   [[ $(site prod "'{{ typo }}'") != *'away'* ]]
   says 'takes away files/f--c-*;' site prod a,b
   says 'takes away services/web;' kraken set profile/web node/vars/env=prdo
+  # So it does with those of a resource that was renamed meanwhile.
+  converged n1
+  renamed() { evaluated 'expressions: true' "vars: {names: $1}, files: {g: {forEach: vars.names, path: '$PWD/{{ item }}', content: x}}"; }
+  renamed typo
+  soon says 'should be a list' kraken why n1
+  says 'may take away instances of files/g' renamed '[a]'
 }
 
 # Neither end of the rollback has the instance of a mistyped item.

@@ -104,6 +104,19 @@ impl<'a> Versions<'a> {
         all
     }
 
+    /// Whether a node reports instances of a prototype that it no longer has, as after a rename.
+    /// They leave only once the failed prototypes of their type are mended.
+    fn has_strays(&self, of: &ResourceType, dsc: &Dsc) -> bool {
+        let top = format!("/{}/", of.name);
+        let reported = dsc.section(&top).filter(|it| it.1.value.is_some());
+        let mut prefixes = reported.filter_map(|it| Some(resource::split(it.0.as_str())?.0));
+        prefixes.any(|it| {
+            it.contains(resource::TREE_SEPARATOR)
+                && !resource::exists(self.old, it)
+                && expression::prototype_of(self.old, it.trim_matches('/')).is_none()
+        })
+    }
+
     /// Adds what a node loses of one prototype.
     fn lose(&self, prototype: &str, [old, new]: &[Instances; 2], dsc: &Dsc, losses: &mut Losses) {
         let Some(of) = self.schema.resource_type(prototype) else { return };
@@ -120,6 +133,7 @@ impl<'a> Versions<'a> {
                 let had = reported_instances(dsc, prototype.trim_end_matches('/'));
                 let lost = had.filter(|it| !resource::exists(new.unwrap_or(self.new), it));
                 losses.instances.extend(lost.filter(|_| self.is_cleaned(prototype)).map(name));
+                losses.unknown.extend(self.has_strays(of, dsc).then(|| name(prototype)));
             }
             (Ok(had), _) => {
                 let (remaining, declared) =
