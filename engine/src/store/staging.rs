@@ -10,6 +10,7 @@ mod difference;
 mod governor;
 mod history;
 mod hold;
+mod idle;
 mod level3;
 mod losses;
 mod node_lists;
@@ -41,6 +42,7 @@ pub(super) use self::write::Write;
 pub(crate) use self::{
     change::{Evidence, StagedChange, Trial},
     hold::changes_only_policies,
+    idle::is_idle,
 };
 pub use self::{
     governor::Governor,

@@ -6,13 +6,10 @@ use std::{
 };
 
 use crate::{
-    model::{
-        expression, id::Uid, inherit, object::Object, path::Path, program, resource,
-        schema::Schema, state::State, value::Value,
-    },
+    model::{id::Uid, inherit, object::Object, path::Path, program, resource, value::Value},
     store::{
         Store,
-        staging::{StagedChange, Trial},
+        staging::{StagedChange, is_idle},
     },
 };
 
@@ -26,35 +23,6 @@ fn determinants(node: &Object) -> Vec<(&Path, &Value)> {
         None => [inherit::MODE, inherit::PROFILES].contains(&path.as_str()),
     };
     node.cfg.iter().filter(matters).collect()
-}
-
-/// Whether a node only observes a resource or a module, or keeps it stopped.
-fn is_idle(schema: &Schema, cfg: &State, prefix: &str) -> bool {
-    resource::is_observed(cfg, prefix)
-        || program::is_stopped(cfg, prefix)
-        || schema.resource_type(prefix).is_some_and(|it| it.process && it.is_absent(cfg, prefix))
-}
-
-/// Whether another write has made a canary stop or only observe the resource that has failed there.
-pub(super) fn has_idle_culprit(
-    store: &Store,
-    change: &StagedChange,
-    (uid, trial): (Uid, &Trial),
-) -> bool {
-    let culprit = trial.verdict.culprit.as_ref().filter(|_| trial.verdict.failure.is_some());
-    let Some(((culprit, schema), node)) =
-        culprit.zip(store.catalog().node_schema()).zip(store.object(uid))
-    else {
-        return false;
-    };
-    let cfg = &store.enforced(node).cfg;
-    let prefix = format!("/{}/", expression::prototype_of(cfg, culprit).unwrap_or(culprit));
-    let is_set = |path: &str| Path::new(path).is_ok_and(|it| change.has_path(&it));
-    let stops = is_set(&format!("{prefix}state")) && !resource::is_observed(cfg, &prefix);
-    !stops
-        && !is_set(inherit::MODE)
-        && !resource::is_leaving(cfg, &prefix)
-        && is_idle(schema, cfg, &prefix)
 }
 
 /// How many resources and modules of a change, and of those that it restarts or reloads, a node

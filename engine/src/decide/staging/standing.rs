@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     check::{self, DueCheck},
-    coverage::{has_idle_culprit, poor_canaries},
+    coverage::poor_canaries,
     trial::{CutOff, Facts, Health, is_failing},
     variants::{Proof, Variants},
 };
@@ -189,7 +189,7 @@ impl Standing {
     fn hides_failure(&self, facts: &Facts<'_>, node: (Uid, &Trial)) -> bool {
         self.change.is_staged()
             && !self.change.waiting.is_empty()
-            && has_idle_culprit(facts.store, &self.change, node)
+            && facts.store.has_idle_culprit(&self.change, node)
     }
 
     /// Counts such a node as failed if it has failed. Otherwise another canary takes its place.

@@ -1,0 +1,44 @@
+//! Finds the failures that a node no longer shows, because it does not run what has failed.
+
+use super::{StagedChange, Trial};
+use crate::{
+    model::{
+        expression, id::Uid, inherit, path::Path, program, resource, schema::Schema, state::State,
+    },
+    store::Store,
+};
+
+/// Whether a node only observes a resource or a module, or keeps it stopped.
+pub(crate) fn is_idle(schema: &Schema, cfg: &State, prefix: &str) -> bool {
+    resource::is_observed(cfg, prefix)
+        || program::is_stopped(cfg, prefix)
+        || schema.resource_type(prefix).is_some_and(|it| it.process && it.is_absent(cfg, prefix))
+}
+
+impl Store {
+    /// Whether another write has made a canary stop or only observe the resource that has failed.
+    pub(crate) fn has_idle_culprit(
+        &self,
+        change: &StagedChange,
+        (uid, trial): (Uid, &Trial),
+    ) -> bool {
+        trial.verdict.failure.is_some()
+            && self.object(uid).is_some_and(|it| self.idles(&self.enforced(it).cfg, change, trial))
+    }
+
+    /// Whether a Cfg stops or only observes the culprit of a trial, and not because of its change.
+    fn idles(&self, cfg: &State, change: &StagedChange, trial: &Trial) -> bool {
+        let Some((culprit, schema)) =
+            trial.verdict.culprit.as_ref().zip(self.catalog.node_schema())
+        else {
+            return false;
+        };
+        let prefix = format!("/{}/", expression::prototype_of(cfg, culprit).unwrap_or(culprit));
+        let is_set = |path: &str| Path::new(path).is_ok_and(|it| change.has_path(&it));
+        let stops = is_set(&format!("{prefix}state")) && !resource::is_observed(cfg, &prefix);
+        !stops
+            && !is_set(inherit::MODE)
+            && !resource::is_leaving(cfg, &prefix)
+            && is_idle(schema, cfg, &prefix)
+    }
+}
