@@ -451,6 +451,21 @@ async fn stopping_what_has_failed_does_not_end_the_failure() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_retry_keeps_a_failure_that_no_node_would_show() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "retry_of_an_idle_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_takes_a_canary_that_runs_what_has_failed() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "retry_beside_an_idle_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_setting_does_not_end_the_failure_of_a_stopped_service() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "other_setting_of_an_idle_canary").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn observing_what_has_failed_does_not_end_the_failure() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "observing_canary").await
 }

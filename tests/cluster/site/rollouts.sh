@@ -931,6 +931,37 @@ idle_canary() {
   grep better n3.conf
 }
 
+retry_of_an_idle_canary() {
+  fails_on_bad_conf
+  kraken set 'n[1-3]' services/app/state=STOP
+  soon says 'Stopped*n1: *no longer runs what has failed' kraken rollout status
+  kraken rollout retry
+  stays_stopped
+  kraken rollout resume
+  soon grep bad n3.conf
+}
+
+# The other nodes still run the service, so one of them can try the change.
+retry_beside_an_idle_canary() {
+  fails_on_bad_conf
+  kraken set n1 services/app/state=STOP
+  soon says 'Stopped*n1: *it has converged since' kraken rollout status
+  kraken rollout retry
+  soon says 'Stopped*failed:*n2: ' kraken rollout status
+  grep good n3.conf
+}
+
+other_setting_of_an_idle_canary() {
+  fails_on_bad_conf
+  kraken set profile/app node/services/app/state=STOP
+  soon says 'Stopped*n1: *no longer runs what has failed' kraken rollout status
+  kraken set profile/app node/files/conf/mode=0640
+  stays_stopped
+  kraken set profile/app node/files/conf/content=better
+  kraken rollout status --wait
+  grep better n3.conf
+}
+
 observing_canary() {
   fails_on_bad_conf
   kraken set 'n[1-3]' mode=observe

@@ -377,8 +377,9 @@ impl StagedChange {
     }
 
     /// Judges the failed nodes anew from a revision on, and returns them. Other canaries take the
-    /// place of those that no longer have it.
-    pub(super) fn retry(&mut self, revision: Revision) -> Vec<Uid> {
+    /// place of those that no longer have it. The failures of the nodes in `kept` stand.
+    pub(super) fn retry(&mut self, revision: Revision, kept: &BTreeSet<Uid>) -> Vec<Uid> {
+        let kept: Vec<_> = kept.iter().filter_map(|it| self.trials.remove_with_key(it)).collect();
         let failed =
             self.trials.iter().filter(|it| it.1.verdict.failure.is_some() && !it.1.is_final);
         let failed: Vec<Uid> = failed.map(|it| *it.0).collect();
@@ -391,6 +392,7 @@ impl StagedChange {
         // One that a revert has not reached yet still has it.
         let returned = self.returned.clone();
         self.forget_failures();
+        self.trials.extend(kept);
         (self.returned, self.reverted) = (returned, BTreeMap::new());
         failed
     }

@@ -1,5 +1,7 @@
 //! Finds the failures that a node no longer shows, because it does not run what has failed.
 
+use std::collections::BTreeSet;
+
 use super::{StagedChange, Trial};
 use crate::{
     model::{
@@ -24,6 +26,24 @@ impl Store {
     ) -> bool {
         trial.verdict.failure.is_some()
             && self.object(uid).is_some_and(|it| self.idles(&self.enforced(it).cfg, change, trial))
+    }
+
+    /// The failed canaries whose culprit neither they nor any waiting node would run. A retry of
+    /// them would pass without a trial of what has failed.
+    pub(super) fn untestable_failures(&self, change: &StagedChange) -> BTreeSet<Uid> {
+        if !change.is_staged() || change.waiting.is_empty() {
+            return BTreeSet::new();
+        }
+        let idle = change.trials.iter().filter(|it| self.has_idle_culprit(change, (*it.0, it.1)));
+        let mut idle: Vec<_> = idle.collect();
+        for node in change.waiting.iter().filter_map(|it| self.object(*it)) {
+            if idle.is_empty() {
+                break;
+            }
+            let node = self.effective(node);
+            idle.retain(|it| self.idles(&node.cfg, change, it.1));
+        }
+        idle.into_iter().map(|it| *it.0).collect()
     }
 
     /// Whether a Cfg stops or only observes the culprit of a trial, and not because of its change.

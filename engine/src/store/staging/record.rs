@@ -18,7 +18,7 @@ use std::{
 };
 
 use super::{
-    Ending, Governor, Record, Rollout, StagedChange, Write,
+    Ending, Governor, Record, Rollout, StagedChange, Trial, Write,
     change::{Kind, Unit},
     difference::{CHANGES_OF_WRITE_MAX, Difference, distinct, is_context, paths, resource_of},
     hold::Moved,
@@ -374,7 +374,7 @@ impl<'a> Recorder<'a> {
             && !old.waiting.iter().chain(old.trials.keys()).any(|it| nodes.contains_key(it));
         // A new template says nothing about the secret or the list of nodes that it reads.
         let has_input = old.units.iter().any(is_input);
-        let unmended = unmended(old, touched);
+        let unmended = unmended(self.store, old, touched);
         let stays = |path: &Path| {
             is_apart || has_input && is_context(path) || unmended.contains(resource_of(path))
         };
@@ -442,9 +442,18 @@ impl<'a> Recorder<'a> {
 }
 
 /// The resources of a change whose values a write leaves as they are, if its failed canary has a
-/// local fix. A new version of them would try the failed values on another node.
-fn unmended<'a>(change: &'a StagedChange, touched: &BTreeSet<&Unit>) -> BTreeSet<&'a str> {
-    if !change.trials.values().any(|it| it.has_local_fix && it.verdict.failure.is_some()) {
+/// local fix or no longer runs what has failed. A new version of them would pass there, and take
+/// the failed values to other nodes.
+fn unmended<'a>(
+    store: &Store,
+    change: &'a StagedChange,
+    touched: &BTreeSet<&Unit>,
+) -> BTreeSet<&'a str> {
+    let hides_failure = |(uid, trial): (&Uid, &Trial)| {
+        trial.has_local_fix && trial.verdict.failure.is_some()
+            || store.has_idle_culprit(change, (*uid, trial))
+    };
+    if !change.trials.iter().any(hides_failure) {
         return BTreeSet::new();
     }
     let mut all = change.resources();

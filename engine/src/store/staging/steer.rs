@@ -75,10 +75,12 @@ impl Store {
     ) -> Result<Applied, Refusal> {
         let (policy, mut failed) = (self.steered(name, "retry the rollout of")?, Vec::new());
         self.staging.sequence += 1;
+        let changes = self.staging.rollouts.get(&policy).into_iter().flat_map(|it| &it.changes);
+        let untestable: Vec<_> = changes.map(|it| self.untestable_failures(it)).collect();
         if let Some(rollout) = self.staging.rollouts.get_mut(&policy) {
-            for change in &mut rollout.changes {
+            for (change, kept) in rollout.changes.iter_mut().zip(&untestable) {
                 rollout.history.reopen(change.write);
-                failed.extend(change.retry(index));
+                failed.extend(change.retry(index, kept));
             }
         }
         let names =
