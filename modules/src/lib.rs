@@ -14,6 +14,7 @@ pub mod providers;
 mod registry;
 mod runtime;
 mod scheduler;
+mod sha256;
 pub mod sim;
 mod system;
 #[cfg(test)]

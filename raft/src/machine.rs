@@ -495,7 +495,7 @@ pub(crate) type Raft = openraft::Raft<Types, crate::machine::Machine>;
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
-    use openraft::{entry::RaftEntry as _, vote::RaftLeaderId as _};
+    use openraft::vote::RaftLeaderId as _;
 
     use super::*;
 

@@ -629,7 +629,7 @@ async fn a_member_that_cannot_keep_its_snapshot_ends() {
         fs::rename(&state, quorum.data(0).join("away")).unwrap();
         fs::write(&state, b"no folder").unwrap();
         let writes = async {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 drop(member.propose(put("n1", &number.to_string())).await);
             }
         };

@@ -41,7 +41,7 @@ async fn server(status: u16) -> (u16, Arc<Mutex<Vec<String>>>) {
 
 fn client(proxy: u16, except: &str) -> Client {
     let matcher = Matcher::builder().all(format!("http://ann:hush@127.0.0.1:{proxy}")).no(except);
-    let proxies = Some(Proxies(matcher.build().into()));
+    let proxies = Some(Proxies(matcher.build_strict().unwrap().into()));
     Client::new(Options { proxies, ..Options::direct(Duration::from_mins(1)) })
 }
 

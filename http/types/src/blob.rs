@@ -5,6 +5,7 @@ use std::{
     io::{self, Read},
 };
 
+use base16ct::lower::encode_string;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -39,7 +40,7 @@ impl Digest {
 
     /// That of bytes in memory.
     pub fn of_bytes(bytes: &[u8]) -> Self {
-        Self(format!("{:x}", Sha256::digest(bytes)))
+        Self(encode_string(&Sha256::digest(bytes)))
     }
 
     /// Its digits.
@@ -50,7 +51,7 @@ impl Digest {
 
 impl From<Sha256> for Digest {
     fn from(hasher: Sha256) -> Self {
-        Self(format!("{:x}", hasher.finalize()))
+        Self(encode_string(&hasher.finalize()))
     }
 }
 

@@ -9,18 +9,12 @@ use std::{
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use kraken_engine::model::program::ProgramSpec;
-use sha2::{Digest as _, Sha256};
+
+pub use crate::sha256::checksum;
 
 /// What an archive may unpack to, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 1 << 30;
 const GZIP: [u8; 2] = [0x1f, 0x8b];
-
-/// The SHA-256 of all that can be read.
-pub fn checksum(mut content: impl io::Read) -> io::Result<String> {
-    let mut hash = Sha256::new();
-    io::copy(&mut content, &mut hash)?;
-    Ok(format!("{:x}", hash.finalize()))
-}
 
 /// Packs files of a folder. Times and owners are left out, so that the same files are the same
 /// release.

@@ -22,7 +22,6 @@ use kraken_engine::model::{manifest::Type, value::Value};
 use kraken_os::atomic_file::Fresh;
 use kraken_outbound::download::download;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use self::{
     access::Access,
@@ -34,7 +33,10 @@ use super::{
     target::{self, Target, aside, check_path, copy_attributes, digest, found},
     values,
 };
-use crate::runtime::{SPLITS_HARD_LINKS, obstacles, tool};
+use crate::{
+    runtime::{SPLITS_HARD_LINKS, obstacles, tool},
+    sha256::checksum,
+};
 
 /// How long hashing, copying or unpacking may take.
 const WORK_TIMEOUT: Duration = Duration::from_mins(10);
@@ -77,11 +79,6 @@ async fn access(download: &Instance) -> Result<Access> {
     let mode = download.text("mode").map(|it| u32::from_str_radix(it, 8)).transpose()?;
     let owner = download.text("owner").unwrap_or_default().to_owned();
     Ok(aside(path(download)?, STAT_TIMEOUT, move |_| Access::new(mode, &owner)).await?)
-}
-
-fn checksum(mut file: impl Read) -> io::Result<String> {
-    let mut hasher = Sha256::new();
-    io::copy(&mut file, &mut hasher).map(|_| format!("{:x}", hasher.finalize()))
 }
 
 fn open_file(path: &Path) -> io::Result<Option<File>> {

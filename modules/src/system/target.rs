@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use base16ct::lower::encode_string;
 use nix::{fcntl::OFlag, unistd::Uid};
 use rustix::{
     fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, readlinkat},
@@ -56,7 +57,7 @@ pub(super) fn check_path(text: &str) -> Result<&Path, String> {
 
 /// The SHA-256 of some bytes, in hexadecimal.
 pub(super) fn digest(bytes: impl AsRef<[u8]>) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    encode_string(&Sha256::digest(bytes))
 }
 
 /// `None` in place of the error that something does not exist.

@@ -102,7 +102,9 @@ async fn id_tokens_count_only_as_their_issuer_has_signed_them_for_us() -> Result
     ann.says("KRAKEN_CA=$CURL_CA_BUNDLE kraken login --issuer corp", "enter WDJB").await?;
     ann.says("kraken can update node/m1", "ops").await?;
 
-    issuer.change_key()?;
+    issuer.change_key(1024)?;
+    shell.with("TOKEN", issuer.token(&json!({}))?).soon(WHOAMI, "fewer than 2048 bits").await?;
+    issuer.change_key(2048)?;
     shell.with("TOKEN", issuer.token(&json!({}))?).soon(WHOAMI, "user/corp:ann").await?;
     shell.with("TOKEN", good).says(WHOAMI, "no such key").await?;
     let unasked = "curl -s \"https://$HTTP/v1/login/oidc/corp/callback?code=c&state=s\"";

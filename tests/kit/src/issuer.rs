@@ -67,12 +67,14 @@ impl Signer {
         })
     }
 
-    fn rs256() -> Result<Self> {
-        let make = "openssl genrsa 2048 | openssl rsa -traditional -outform der";
-        let der = Command::new("sh").args(["-c", make]).output()?.stdout;
-        // The modulus follows the version: RFC 8017, A.1.2.
-        let modulus = to_text(der.get(12..12 + 256).context("openssl has made no key")?);
-        let public = json!({ "kid": "2", "kty": "RSA", "n": modulus, "e": "AQAB" });
+    fn rs256(bits: usize) -> Result<Self> {
+        let make = format!("openssl genrsa {bits} | openssl rsa -traditional -outform der");
+        let der = Command::new("sh").args(["-c", &make]).output()?.stdout;
+        // The modulus follows the version: RFC 8017, A.1.2. A length above 255 takes two bytes.
+        let start = if bits / 8 < 255 { 11 } else { 12 };
+        let modulus = to_text(der.get(start..start + bits / 8).context("openssl has made no key")?);
+        let public =
+            json!({ "kid": format!("rsa-{bits}"), "kty": "RSA", "n": modulus, "e": "AQAB" });
         Ok(Self { algorithm: Algorithm::RS256, private: EncodingKey::from_rsa_der(&der), public })
     }
 }
@@ -196,9 +198,9 @@ impl Issuer {
         self.state.borrow().token(other)
     }
 
-    /// Replaces its key by one for RS256.
-    pub fn change_key(&self) -> Result<()> {
-        let signer = Signer::rs256()?;
+    /// Replaces its key by one for RS256, of 1,024 bits or more.
+    pub fn change_key(&self, bits: usize) -> Result<()> {
+        let signer = Signer::rs256(bits)?;
         self.state.send_modify(|state| state.signer = signer);
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use granit_parser::{Event, Parser, ScalarStyle, Tag, options};
+use granit_parser::{Event, Parser, Tag, options};
 use kraken_engine::model::{template::has_markup, text};
 use serde_json::Value as Json;
 
@@ -151,9 +151,8 @@ impl Loader {
             let (line, is_unsafe) =
                 (span.start.line() as u64, open.last().is_some_and(|it| it.is_unsafe));
             let (value, anchor, before) = match event {
-                Event::Scalar(typed, style, anchor, tag) => {
-                    let typed =
-                        if span.is_empty() && style == ScalarStyle::Plain { "" } else { &*typed };
+                Event::Scalar { value: typed, style, anchor_id: anchor, tag, .. } => {
+                    let typed = if span.is_empty() && style.is_plain() { "" } else { &*typed };
                     let kind = match &*tag_name(tag.as_deref()) {
                         "!vault" => {
                             let key = open.iter().rev().find_map(|it| it.items.last()?.as_str());
@@ -162,16 +161,15 @@ impl Loader {
                         tag if (is_unsafe || tag == "!unsafe") && has_markup(typed) => {
                             Kind::Text(typed.replace('{', "{{ '{' }}"))
                         }
-                        "" if style == ScalarStyle::Plain => {
-                            plain(typed).map_err(|why| (line, why))?
-                        }
+                        "" if style.is_plain() => plain(typed).map_err(|why| (line, why))?,
                         "!!int" | "!!bool" | "!!null" => plain(typed).map_err(|why| (line, why))?,
                         "" | "!unsafe" | "!!str" => Kind::Text(typed.to_owned()),
                         other => return Err((line, format!("the tag {other} is not supported"))),
                     };
                     (Yaml { kind, line, comment: None }, anchor, count)
                 }
-                Event::SequenceStart(_, anchor, tag) | Event::MappingStart(_, anchor, tag) => {
+                Event::SequenceStart { anchor_id: anchor, tag, .. }
+                | Event::MappingStart { anchor_id: anchor, tag, .. } => {
                     let is_unsafe = is_unsafe || tag_name(tag.as_deref()) == "!unsafe";
                     open.push(Open { items: Vec::new(), line, anchor, before: count, is_unsafe });
                     if open.len() > DEPTH_MAX {
@@ -179,15 +177,15 @@ impl Loader {
                     }
                     continue;
                 }
-                Event::SequenceEnd | Event::MappingEnd => {
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     let Some(Open { items, line, anchor, before, .. }) = open.pop() else {
                         continue;
                     };
-                    let is_map = matches!(event, Event::MappingEnd);
+                    let is_map = matches!(event, Event::MappingEnd { .. });
                     let value = if is_map { to_map(items) } else { Yaml::from_iter(items) };
                     (Yaml { line, ..value }, anchor, before)
                 }
-                Event::Alias(anchor) => {
+                Event::Alias { anchor_id: anchor, .. } => {
                     let (value, size) = anchors.get(&anchor).cloned().unwrap_or_default();
                     count += size;
                     (value, 0, count)

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -28,7 +27,7 @@ use kraken_types::{
     json::to_json,
 };
 use serde_json::{Value as Json, json};
-use walkdir::WalkDir;
+use walkdir::{WalkDir, os::unix::MetadataExt as _};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

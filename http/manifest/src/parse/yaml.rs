@@ -134,22 +134,22 @@ impl Reader {
             })?;
             let place = start.then(&span.start);
             match event {
-                Event::Scalar(text, style, anchor, tag) => {
-                    let is_empty = span.is_empty() && style == ScalarStyle::Plain;
+                Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
+                    let is_empty = span.is_empty() && style.is_plain();
                     let text = if is_empty { "" } else { &*text };
                     self.scalar(text, (style, tag.as_deref()), anchor, place)?;
                 }
-                Event::SequenceStart(_, anchor, tag) => {
+                Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                     self.check_tag(tag.as_deref(), Kind::List, place);
                     self.begin(Holds::List(Vec::new()), anchor, place)?;
                 }
-                Event::MappingStart(_, anchor, tag) => {
+                Event::MappingStart { anchor_id: anchor, tag, .. } => {
                     self.check_tag(tag.as_deref(), Kind::Map, place);
                     self.begin(Holds::Map(Entries::default()), anchor, place)?;
                 }
-                Event::SequenceEnd | Event::MappingEnd => self.end()?,
-                Event::Alias(anchor) => self.alias(anchor, place)?,
-                Event::DocumentEnd => self.end_document(),
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end()?,
+                Event::Alias { anchor_id: anchor, .. } => self.alias(anchor, place)?,
+                Event::DocumentEnd { .. } => self.end_document(),
                 // What else there is holds nothing.
                 _ => {}
             }
@@ -241,7 +241,7 @@ impl Reader {
         place: Place,
     ) -> Step<()> {
         self.count(1, place)?;
-        let is_plain = style == ScalarStyle::Plain;
+        let is_plain = style.is_plain();
         if let Some(Holds::Map(map @ Entries { key: None, .. })) =
             self.open.last_mut().map(|open| &mut open.holds)
             && is_plain

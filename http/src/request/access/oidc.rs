@@ -8,7 +8,7 @@ use std::{
 
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation,
-    jwk::{Jwk, PublicKeyUse},
+    jwk::{AlgorithmParameters, Jwk, PublicKeyUse},
 };
 use kraken_client::oidc::{Provider, fetch};
 use kraken_engine::model::{
@@ -28,6 +28,8 @@ const KEYS_LAST: Duration = Duration::from_mins(10);
 const KEYS_LAST_MAX: Duration = Duration::from_hours(1);
 /// Least time between two questions to an issuer: anybody can send a token with an unknown key.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(3);
+/// Bytes of the shortest modulus of a key for RS256: RFC 7518, 3.3.
+const MODULUS_BYTES_MIN: usize = 256;
 
 /// Whom an ID token names.
 pub(crate) struct User {
@@ -75,6 +77,13 @@ fn check_email(claims: &Json) -> Result<(), &'static str> {
                            kraken issuer set with --name-claim sub, or oid for Entra ID"),
         _ => Err("its email is not verified; verify the address at the issuer, and log in again"),
     }
+}
+
+/// Whether it is an RSA key that is too short to be trusted. The library accepts 1,024 bits.
+fn is_weak(key: &Jwk) -> bool {
+    let AlgorithmParameters::RSA(rsa) = &key.algorithm else { return false };
+    let modulus = from_text(&rsa.n).unwrap_or_default();
+    modulus.iter().skip_while(|byte| **byte == 0).count() < MODULUS_BYTES_MIN
 }
 
 /// Whether a bearer token is to be taken as an ID token: any JWT, or only one of our issuers.
@@ -156,11 +165,16 @@ impl Providers {
         validation.validate_nbf = true;
         let published = self.published(&issuer.url, header.kid.as_deref()).await?;
         let decoded = published.keys(header.kid.as_deref()).map(|key| {
-            jsonwebtoken::decode::<Json>(token, &DecodingKey::from_jwk(key)?, &validation)
+            if is_weak(key) {
+                return Err(wrong("its issuer's RSA key has fewer than 2048 bits"));
+            }
+            DecodingKey::from_jwk(key)
+                .and_then(|key| jsonwebtoken::decode::<Json>(token, &key, &validation))
+                .map_err(|error| wrong(&error.to_string()))
         });
         let decoded =
             decoded.reduce(Result::or).ok_or_else(|| wrong("its issuer has no such key"))?;
-        let claims = decoded.map_err(|error| wrong(&error.to_string()))?.claims;
+        let claims = decoded?.claims;
         if login.is_some_and(|(_, nonce)| claims["nonce"] != nonce) {
             return Err(wrong("it belongs to another login"));
         }

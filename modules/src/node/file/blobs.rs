@@ -16,8 +16,9 @@ use kraken_actors::{
 };
 use kraken_engine::model::{blob::BlobRef, mutex::lock};
 use nix::fcntl::OFlag;
-use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
+
+use crate::sha256;
 
 /// Where blobs are, below the module's folder.
 pub(super) const FOLDER: &str = "blobs";
@@ -50,9 +51,7 @@ pub(super) fn digest(path: &Path) -> io::Result<String> {
         return Ok(known.clone());
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mut hasher = Sha256::new();
-    io::copy(&mut io::Read::take(file, it.len()), &mut hasher)?;
-    let digest = format!("{:x}", hasher.finalize());
+    let digest = sha256::checksum(io::Read::take(file, it.len()))?;
     if changed.abs_diff(now) > TIMESTAMP_GRANULARITY {
         let mut known = lock(&DIGESTS);
         if known.len() >= DIGESTS_MAX {

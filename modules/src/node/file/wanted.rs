@@ -6,6 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
+use base16ct::lower::encode_string;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kraken_engine::model::{
     blob::{BLOB, BlobRef, CONTENT_BYTES_MAX},
@@ -186,10 +187,8 @@ impl Wanted {
         // A template's spec changes with any variable, which alone must not restart a service.
         let salt =
             if self.form == Form::Derived { self.at.as_os_str() } else { self.spec.as_ref() };
-        format!(
-            "{:x}",
-            Sha256::new_with_prefix(salt.as_encoded_bytes()).chain_update(bytes).finalize()
-        )
+        let hasher = Sha256::new_with_prefix(salt.as_encoded_bytes()).chain_update(bytes);
+        encode_string(&hasher.finalize())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads the YAML of a kubeconfig. Every scalar but null stays the text that was typed: a
 //! namespace may be called `2024`, and a cluster `no`.
 
-use granit_parser::{Event, Parser, ScalarStyle};
+use granit_parser::{Event, Parser};
 use serde_json::{Map, Value as Json};
 
 /// Deepest nesting, through aliases too.
@@ -41,24 +41,27 @@ struct Open {
 impl Reader {
     fn take(&mut self, event: Event<'_>) -> Option<()> {
         let (node, anchor) = match event {
-            Event::Scalar(text, style, anchor, _) => {
-                let is_null = style == ScalarStyle::Plain
-                    && ["", "~", "null", "Null", "NULL"].contains(&&*text);
+            Event::Scalar { value: text, style, anchor_id: anchor, .. } => {
+                let is_null =
+                    style.is_plain() && ["", "~", "null", "Null", "NULL"].contains(&&*text);
                 let node = if is_null { Json::Null } else { text.into() };
                 self.count(&node, self.open.len())?;
                 (node, anchor)
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 let node = self.anchored.get(anchor)?.clone()?;
                 self.count(&node, self.open.len())?;
                 (node, 0)
             }
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
+            Event::SequenceStart { anchor_id: anchor, .. }
+            | Event::MappingStart { anchor_id: anchor, .. } => {
                 self.open.push(Open { anchor, items: Vec::new() });
                 return self.count(&Json::Null, self.open.len());
             }
-            Event::SequenceEnd => self.open.pop().map(|list| (list.items.into(), list.anchor))?,
-            Event::MappingEnd => {
+            Event::SequenceEnd { .. } => {
+                self.open.pop().map(|list| (list.items.into(), list.anchor))?
+            }
+            Event::MappingEnd { .. } => {
                 let Open { anchor, items } = self.open.pop()?;
                 (mapping(items)?.into(), anchor)
             }

@@ -4,7 +4,7 @@
 use aes::Aes128;
 use cbc::{
     Decryptor, Encryptor,
-    cipher::{BlockDecryptMut, BlockEncryptMut, KeyInit, KeyIvInit, generic_array::GenericArray},
+    cipher::{BlockModeDecrypt, BlockModeEncrypt, Key, KeyInit, KeyIvInit},
 };
 use hmac::{Hmac, Mac};
 use sha1::Sha1;
@@ -71,7 +71,7 @@ impl Suite {
 }
 
 fn hmac<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> M {
-    let mut block = GenericArray::<u8, M::KeySize>::default();
+    let mut block = Key::<M>::default();
     block.iter_mut().zip(key.iter().take(HASH_BLOCK)).for_each(|(to, from)| *to = *from);
     let mut mac = <M as KeyInit>::new(&block);
     for part in parts {
@@ -87,8 +87,8 @@ pub(super) fn encrypt(key: [u8; BLOCK], start: [u8; BLOCK], payload: &[u8]) -> V
     text.extend((1..).take(filling));
     text.push(u8::try_from(filling).unwrap_or_default());
     let mut cipher = Encryptor::<Aes128>::new(&key.into(), &start.into());
-    for block in text.chunks_exact_mut(BLOCK) {
-        cipher.encrypt_block_mut(GenericArray::from_mut_slice(block));
+    for block in text.as_chunks_mut::<BLOCK>().0 {
+        cipher.encrypt_block(block.into());
     }
     [start.as_slice(), &text].concat()
 }
@@ -101,8 +101,8 @@ pub(super) fn decrypt(key: [u8; BLOCK], bytes: &[u8]) -> Option<Vec<u8>> {
     }
     let mut text = text.to_vec();
     let mut cipher = Decryptor::<Aes128>::new(&key.into(), start.into());
-    for block in text.chunks_exact_mut(BLOCK) {
-        cipher.decrypt_block_mut(GenericArray::from_mut_slice(block));
+    for block in text.as_chunks_mut::<BLOCK>().0 {
+        cipher.decrypt_block(block.into());
     }
     let filling = usize::from(text.pop()?);
     let end = text.len().checked_sub(filling).filter(|_| filling < BLOCK)?;

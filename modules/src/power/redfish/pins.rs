@@ -2,12 +2,12 @@
 //! first one that is seen is kept, and another one is a stranger until somebody says otherwise.
 
 use std::{
-    fmt::Write,
     fs, io,
     path::PathBuf,
     sync::{Arc, Mutex},
 };
 
+use base16ct::lower::encode_string;
 use kraken_engine::model::mutex::lock;
 use kraken_os::atomic_file;
 use sha2::{Digest, Sha256};
@@ -35,11 +35,7 @@ impl Pins {
 
     /// Whether this is the certificate of an address; kept if it is the first.
     fn knows(&self, address: &str, certificate: &[u8]) -> io::Result<bool> {
-        let print = Sha256::digest(certificate).iter().fold(String::new(), |mut text, byte| {
-            // Writing to a string cannot fail.
-            let _written = write!(text, "{byte:02x}");
-            text
-        });
+        let print = encode_string(&Sha256::digest(certificate));
         let _turn = lock(&self.turn);
         let text = match fs::read_to_string(&self.file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),

@@ -19,10 +19,10 @@ use kraken_actors::module::resource::Result;
 use kraken_os::atomic_file;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::{
     runtime::mounts::{Mounts, Touched},
+    sha256,
     system::config_file,
 };
 
@@ -58,10 +58,8 @@ fn open(path: &Path) -> io::Result<File> {
     if real == path { Ok(file) } else { Err(io::ErrorKind::NotFound.into()) }
 }
 
-fn digest(mut file: &File) -> io::Result<Vec<u8>> {
-    let mut hasher = Sha256::new();
-    io::copy(&mut file, &mut hasher)?;
-    Ok(hasher.finalize().to_vec())
+fn digest(file: &File) -> io::Result<Vec<u8>> {
+    sha256::digest(file).map(Vec::from)
 }
 
 impl Note {

@@ -12,9 +12,9 @@ use kraken_os::atomic_file::Fresh;
 use tar::EntryType;
 
 use super::{Item, Items, Tree, read, stripped};
-use crate::system::{
-    downloads::checksum,
-    target::{self, copy_attributes, within},
+use crate::{
+    sha256::checksum,
+    system::target::{self, copy_attributes, within},
 };
 
 /// Most entries of an archive.

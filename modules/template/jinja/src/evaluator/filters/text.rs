@@ -1,7 +1,5 @@
 //! Filters for strings and paths.
 
-use std::fmt::Write as _;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sha2::Digest as _;
 
@@ -172,11 +170,7 @@ fn hash(text: &str, kind: &str) -> Result<Value> {
         "sha512" => sha2::Sha512::digest(text).to_vec(),
         _ => return unsupported(format!("the hash {kind}")),
     };
-    let mut digits = String::new();
-    for byte in bytes {
-        write!(digits, "{byte:02x}").unwrap_or_default();
-    }
-    Ok(digits.into())
+    Ok(base16ct::lower::encode_string(&bytes).into())
 }
 
 fn indent(text: &str, arguments: Arguments) -> Result<Value> {
