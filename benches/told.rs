@@ -23,7 +23,7 @@ pub(crate) fn tell(
             if json {
                 print_beside(&figures, true);
             } else {
-                figures.first().map(|figure| note(name, figure.name())).unwrap_or_default();
+                figures.first().map_or_default(|figure| note(name, figure.name()));
                 kept.extend(figures);
             }
         })

@@ -250,7 +250,7 @@ impl Package {
                 .unwrap_or_default();
             let before =
                 held["release"].as_str().map(version_of).filter(|before| before != version);
-            let before = before.map(|before| format!("{before} -> ")).unwrap_or_default();
+            let before = before.map_or_default(|before| format!("{before} -> "));
             lines.push(format!("{}: {before}{version}", manifest.module));
         }
         lines

@@ -122,9 +122,7 @@ impl ObjectSnapshot {
         });
         let is_own = self.object.key.is_node() && lookers.contains(&Looker::Host);
         let dsc = dsc.chain(
-            kind.filter(|_| is_own)
-                .map(|it| about_resources(&it.schema, &self.object))
-                .unwrap_or_default(),
+            kind.filter(|_| is_own).map_or_default(|it| about_resources(&it.schema, &self.object)),
         );
         Arc::new(ObjectView {
             uid: self.object.uid,

@@ -151,7 +151,7 @@ async fn resuming(
             (child.resuming(kept.clone()), Some(kept))
         }
         Err(problems) => {
-            let problem = problems.first().map(ToString::to_string).unwrap_or_default();
+            let problem = problems.first().map_or_default(ToString::to_string);
             tracing::warn!(problem, "the saved declarations can no longer be read");
             let own = options.manifests.clone().unwrap_or_default();
             (child.resuming(kept).declaring(own), None)

@@ -72,7 +72,7 @@ impl Args {
     /// A figure in seconds of so many objects; the target is that of the whole measurement.
     fn figure(&self, row: &str, (whole, target): (usize, f64), runs: Vec<f64>) -> Figure {
         let name = format!("edge.{row}.{}k", self.count(whole) / 1_000);
-        Figure::of(name, "s", Some(target).filter(|_| !self.quick), runs)
+        Figure::of(name, "s", (!self.quick).then_some(target), runs)
     }
 }
 

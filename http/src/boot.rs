@@ -76,7 +76,7 @@ impl Boot {
     /// `discovery`, machines that no node describes get no answer.
     pub fn new(api: Api, files: Option<&FilePath>, discovery: Option<Discovery>) -> Self {
         let machines = Machines::new(api.state.clone());
-        let loaders = Arc::new(files.map(Loaders::read).unwrap_or_default());
+        let loaders = Arc::new(files.map_or_default(Loaders::read));
         Self { api, machines, loaders, discovery, attest: Vec::new() }
     }
 

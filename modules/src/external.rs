@@ -77,7 +77,7 @@ pub fn embedded<S: Simple>(program: Program) -> Factory {
         let (ours, theirs) = tokio::io::duplex(64 << 10);
         let ((output, input), (reads, writes)) = (tokio::io::split(ours), tokio::io::split(theirs));
         let ended = serve_on::<S>(reads, writes)
-            .map(|ended| ended.err().map(|why| why.to_string()).unwrap_or_default());
+            .map(|ended| ended.err().map_or_default(|why| why.to_string()));
         Ok(Peer { input: Box::pin(input), output: Box::pin(output), ended: ended.boxed_local() })
     })
 }

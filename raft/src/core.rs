@@ -399,7 +399,7 @@ impl Core {
             if held > known {
                 return Err(StartError::Level { held, known });
             }
-            let begins = newest.as_ref().map(|(_, store)| store.revision()).unwrap_or_default();
+            let begins = newest.as_ref().map_or_default(|(_, store)| store.revision());
             let history = History::open(shelf, begins).map_err(StartError::History)?;
             Ok::<_, StartError>(((snapshots, newest), (log, writer), history))
         };

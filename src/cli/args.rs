@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn every_verb_says_what_it_does() {
         for verb in Cli::command().get_subcommands() {
-            let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = verb.get_about().map_or_default(ToString::to_string);
             assert!(!about.is_empty() && !about.ends_with('.'), "{}: {about:?}", verb.get_name());
         }
     }

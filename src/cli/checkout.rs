@@ -162,7 +162,7 @@ impl Checkout {
     pub(super) fn note(&self, typed: Option<&str>) -> String {
         let partial = if self.is_partial { PARTIAL } else { "" };
         let modified = if self.is_modified { MODIFIED } else { "" };
-        let typed = typed.map(|it| format!(": {it}")).unwrap_or_default();
+        let typed = typed.map_or_default(|it| format!(": {it}"));
         format!("{}{partial}{modified}{typed}", self.head)
     }
 

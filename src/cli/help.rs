@@ -140,7 +140,7 @@ fn template(command: &Command) -> StyledStr {
     for (title, names) in GROUPS {
         _ = writeln!(text, "\n{heading}{title}:{heading:#}");
         for below in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
-            let about = below.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = below.get_about().map_or_default(ToString::to_string);
             _ = writeln!(text, "  {literal}{:<13}{literal:#}{about}", below.get_name());
         }
     }

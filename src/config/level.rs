@@ -103,7 +103,7 @@ fn meant(text: &str) -> Option<&'static str> {
 }
 
 fn no_level(text: &str) -> String {
-    let near = meant(text).map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
+    let near = meant(text).map_or_default(|near| format!(" (did you mean {near}?)"));
     format!("{text:?} is not a log level{near}; {RIGHT}")
 }
 
@@ -153,7 +153,7 @@ mod tests {
             (",", ",", None),
             ("6", "6", None),
         ] {
-            let near = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
+            let near = near.map_or_default(|near| format!(" (did you mean {near}?)"));
             assert_eq!(
                 filter(text),
                 Err(format!("{word:?} is not a log level{near}; {RIGHT}")),

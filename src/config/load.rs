@@ -148,9 +148,9 @@ fn find_paths(table: &mut Table, above: &str) -> Result<(), Fault> {
 /// An error of the TOML reader as file, line, key and reason.
 fn in_file(file: &str, text: &str, error: &toml::de::Error) -> ConfigError {
     let at = error.span().map(|span| span.start);
-    let line = at.map(|at| format!(":{}", place::line_at(text, at))).unwrap_or_default();
+    let line = at.map_or_default(|at| format!(":{}", place::line_at(text, at)));
     let key = at.and_then(|at| place::key_at(text, at));
-    let key = key.map(|key| format!(": {key}")).unwrap_or_default();
+    let key = key.map_or_default(|key| format!(": {key}"));
     let why = words::in_file(text, error);
     ConfigError::Invalid { place: format!("{file}{line}{key}"), why }
 }
@@ -170,7 +170,7 @@ fn lay_over(table: &Table, item: &Override) -> Result<(Config, Table), ConfigErr
     }
     // A reading of another type than the key's says nothing of what was typed.
     let told = errors.iter().find(|why| !words::is_of_type(why)).or(errors.first());
-    let why = told.map(|why| words::in_text(why, &item.text)).unwrap_or_default();
+    let why = told.map_or_default(|why| words::in_text(why, &item.text));
     Err(ConfigError::Invalid { place: item.from.clone(), why })
 }
 

@@ -71,7 +71,7 @@ fn quoted(text: &str) -> Vec<&str> {
 
 fn meant(word: &str, others: &[&str]) -> String {
     let near = nearest(word, others.iter().copied());
-    near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default()
+    near.map_or_default(|near| format!(" (did you mean {near}?)"))
 }
 
 /// What a key wants.

@@ -104,7 +104,7 @@ impl Agent for BuiltInAgent<'_> {
         let (name, data) =
             (config.name().context("kraken.node")?, config.node.data.join(MODULES_FOLDER));
         fs::create_dir_all(&data).context("the agent's folder")?;
-        let host_key = Some(Name::constant(HOST_KEY_SECRET)).filter(|_| init::has_systemd());
+        let host_key = init::has_systemd().then_some(Name::constant(HOST_KEY_SECRET));
         let names: Vec<Name> =
             boot::secret_names(&cfg).into_iter().chain(host_key.clone()).collect();
         init::block_on(async {

@@ -302,7 +302,7 @@ impl Processes {
     fn table(&self) -> String {
         let mut rows = table::table(["ROLE", "NODE", "PID", "ADDRESS", "FOLDER"]);
         for (node, pid) in self.nodes.iter().zip(&self.pids) {
-            let pid = pid.map(|pid| pid.to_string()).unwrap_or_default();
+            let pid = pid.map_or_default(|pid| pid.to_string());
             let folder = node.folder.display().to_string();
             let role = node.role.as_str();
             rows.row([role, &node.name, &pid, &node.address(), &folder].map(table::text));

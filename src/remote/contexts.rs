@@ -117,7 +117,7 @@ impl Contexts {
     pub(crate) fn missing(&self, name: &Name, place: &Place) -> Failure {
         let known = self.contexts.keys().map(Name::as_str);
         let near = kraken_engine::model::nearest::nearest(name.as_str(), known);
-        let near = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
+        let near = near.map_or_default(|near| format!(" (did you mean {near}?)"));
         Failure::usage(format!("there is no context {name} in {}{near}", place.shown()))
             .hint("list them: kraken context list")
     }

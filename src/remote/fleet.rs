@@ -146,7 +146,7 @@ impl Servers {
         };
         let servers = contexts.servers(&context, place)?;
         let login = logins::find_by_any(&servers);
-        Ok(login.map(|it| Members::of(&it)).unwrap_or_default().complete(servers))
+        Ok(login.map_or_default(|it| Members::of(&it)).complete(servers))
     }
 }
 
@@ -202,7 +202,7 @@ fn unanswered(failures: &[kraken_client::Failure], after: Duration) -> Failure {
         let servers: Vec<&str> = failures.iter().map(|f| f.server.as_str()).collect();
         let is_default = servers == [SERVER];
         let folder = logins::folder().ok().filter(|_| is_default);
-        let known = folder.map(|folder| logins::servers_in(&folder)).unwrap_or_default();
+        let known = folder.map_or_default(|folder| logins::servers_in(&folder));
         let has_agent = is_default && Path::new(AGENT_DATA).join(AGENT_SOCKET).exists();
         return Failure::failed(format!("no server answers at {}", servers.join(", ")))
             .hint(unreachable_hint(&known, has_agent));

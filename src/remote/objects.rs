@@ -153,7 +153,7 @@ impl Objects {
         found: &List<ObjectView>,
     ) -> Result<(), Failure> {
         let there = found.items.iter().map(|object| object.name.as_str());
-        let missing = self.which.as_ref().map(|which| which.missing(there)).unwrap_or_default();
+        let missing = self.which.as_ref().map_or_default(|which| which.missing(there));
         let missing: Vec<&str> = missing.into_iter().map(Name::as_str).collect();
         if missing.is_empty() {
             return Ok(());
@@ -226,7 +226,7 @@ pub(crate) async fn about<T>(
 /// What is said of objects that are not there.
 async fn absent(client: &Client, kind: &str, namespace: Option<&str>, names: Vec<&str>) -> Failure {
     let hint = format!("list them: kraken get {}", typed(kind));
-    let within = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
+    let within = namespace.map_or_default(|namespace| format!("{namespace}/"));
     let folded = nodeset::fold(names.iter().copied());
     let failure = Failure::failed(format!("there is no {kind} {within}{folded}"));
     if kind == NODE_KIND {

@@ -191,7 +191,7 @@ fn keeps(node: &ObjectView) -> String {
         return format!("it has not received the last change yet{link}");
     }
     let why = status.last_error.as_ref().or(status.waits_for.as_ref()).or(status.reason.as_ref());
-    let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-    let step = status.step.as_ref().map(|step| format!(" at {step}")).unwrap_or_default();
+    let why = why.map_or_default(|why| format!(": {why}"));
+    let step = status.step.as_ref().map_or_default(|step| format!(" at {step}"));
     format!("{}{step}{why}", status.phase)
 }

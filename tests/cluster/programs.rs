@@ -370,7 +370,6 @@ async fn a_program_behind_a_relay_watches_writes_and_decides_within_its_reach() 
 #[derive(serde::Deserialize)]
 struct Careless;
 
-#[expect(clippy::panic, clippy::unwrap_used, reason = "a module within a test")]
 impl Simple for Careless {
     async fn discover(&self, _: &Object, agent: &Agent) -> Result<Seen, Error> {
         let (refused, lost) =

@@ -162,7 +162,7 @@ impl Site {
             Ok(())
         })
         .await
-        .with_context(|| self.jobs.get(host).map(Job::tail).unwrap_or_default())
+        .with_context(|| self.jobs.get(host).map_or_default(Job::tail))
     }
 
     fn edge(members: &[&str]) -> Result<Edge> {

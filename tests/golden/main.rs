@@ -4,12 +4,7 @@
 //! The transcripts stand in `transcripts/`, one file a verb; `INSTA_UPDATE=always` rewrites them.
 //! What differs from run to run, such as a pid or a port, stands there as a placeholder.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::format_collect,
-    clippy::format_push_string,
-    reason = "texts are short, and a pattern that does not compile should fail the test"
-)]
+#![expect(clippy::format_collect, clippy::format_push_string, reason = "texts are short")]
 
 mod bench;
 mod contexts;

@@ -169,7 +169,7 @@ impl Keyring {
         let state = rmp_serde::to_vec_named(&self.state).map_err(io::Error::other)?;
         for (name, bytes) in [
             (KEY, self.key.as_ref().map(key)),
-            (STATE, Some(state).filter(|_| self.state != State::default())),
+            (STATE, (self.state != State::default()).then_some(state)),
             (NEXT_KEY, self.next_key.as_ref().map(key)),
             ("certificate.pem", self.state.certificate.as_ref().map(|it| certificate(&it.der))),
             ("ca.pem", Some(&self.anchors().ca).filter(|ca| !ca.is_empty()).map(certificate)),

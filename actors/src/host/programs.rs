@@ -235,10 +235,7 @@ impl Programs {
         let name = name.clone();
         self.until(move |host, _| {
             let own = host.slots.get(&name).map(|it| &it.supervision);
-            Some(
-                own.map(|it| (it.restarts(), it.last_failure().map(str::to_owned)))
-                    .unwrap_or_default(),
-            )
+            Some(own.map_or_default(|it| (it.restarts(), it.last_failure().map(str::to_owned))))
         })
         .await
     }

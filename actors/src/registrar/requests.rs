@@ -334,9 +334,7 @@ fn user_of(security: &Security, key: Fingerprint, verified: &Verified) -> Result
     }
     let (id, hash) = verified.token.as_ref().ok_or(Denial::Retired)?;
     match security.tokens.get(id).filter(|token| token.hash == *hash).map(|token| &token.purpose) {
-        Some(Purpose::Join { names, .. }) => {
-            Ok(names.first().map(Name::to_string).unwrap_or_default())
-        }
+        Some(Purpose::Join { names, .. }) => Ok(names.first().map_or_default(Name::to_string)),
         _ => Err(Denial::TokenSpent("the token has expired or was deleted".to_owned())),
     }
 }

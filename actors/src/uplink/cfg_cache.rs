@@ -100,7 +100,7 @@ impl CfgCache {
             parents.iter().map(|it| it.address.clone()).collect()
         };
         let stored = stored.filter(|it| addresses(&it.configured) == addresses(configured));
-        stored.map(|it| it.learned).unwrap_or_default()
+        stored.map_or_default(|it| it.learned)
     }
 
     /// Replaces them. Waits for the disk.

@@ -101,7 +101,7 @@ impl Confirmer {
     pub(super) async fn hear(&self, effects: Vec<Effect>) -> Result<Heard, Stopped> {
         let fallback = self.fallback.lock().await;
         let has_own = self.own(&effects).is_some();
-        self.pass_on(Some(&*fallback).filter(|_| has_own), effects).await
+        self.pass_on(has_own.then_some(&*fallback), effects).await
     }
 
     async fn pass_on(

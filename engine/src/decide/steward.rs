@@ -183,7 +183,7 @@ impl Steward {
                 break;
             }
         }
-        let decisions = gate.map(MoveGate::decisions).unwrap_or_default();
+        let decisions = gate.map_or_default(MoveGate::decisions);
         for decision in decisions
             .into_iter()
             .filter(|it| !self.flights.contains_key(&it.uid))

@@ -145,7 +145,7 @@ pub fn intended<'a>(fleet: &'a Fleet, intent: &Intent) -> Option<(&'a Mutation, 
 pub fn routes_to_lookers(fleet: &Fleet, uid: Uid, standing: &impl Standing) -> Vec<Route> {
     let Some(object) = fleet.object(uid) else { return Vec::new() };
     let kind = fleet.catalog().kind(&object.key.kind);
-    let mut lookers = kind.map(|kind| parent_lookers(kind, object, standing)).unwrap_or_default();
+    let mut lookers = kind.map_or_default(|kind| parent_lookers(kind, object, standing));
     lookers.extend(object.host());
     let routes = lookers
         .into_iter()

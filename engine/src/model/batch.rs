@@ -189,7 +189,7 @@ pub fn obstacle(cfg: &State, dsc: &Dsc) -> Option<String> {
     if !is_unusable(dsc) || !has_driver(cfg) || is_parked(cfg) || is_leaving(cfg) {
         return None;
     }
-    let detail = |path| text(dsc, path).map(|it| format!(": {it}")).unwrap_or_default();
+    let detail = |path| text(dsc, path).map_or_default(|it| format!(": {it}"));
     Some(match text(dsc, STATE).filter(|_| text(dsc, CONTACT) == Some("OK")) {
         Some(state) => format!("its scheduler reports it as {state}{}", detail(REASON)),
         None => format!("its scheduler does not answer{}", detail(ERROR)),

@@ -203,7 +203,7 @@ fn cut(name: &str) -> (Vec<String>, Vec<BTreeSet<Digits>>) {
 fn fold_place(folded: Folded, place: usize) -> Folded {
     let mut joined: BTreeMap<_, BTreeSet<Digits>> = BTreeMap::new();
     for (texts, mut numbers) in folded {
-        let here = numbers.get_mut(place).map(std::mem::take).unwrap_or_default();
+        let here = numbers.get_mut(place).map_or_default(std::mem::take);
         joined.entry((texts, numbers)).or_default().extend(here);
     }
     joined

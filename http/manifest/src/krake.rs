@@ -165,7 +165,7 @@ pub fn read(kind: Kind, resource: &Json, context: &Context<'_>) -> Result<Transl
     let mut object = Translated {
         key: kind.key(context.namespace, text(&metadata["name"]))?,
         labels: labels.unwrap_or_default(),
-        cfg: context.before.map(|it| it.cfg.clone()).unwrap_or_default(),
+        cfg: context.before.map_or_default(|it| it.cfg.clone()),
         kubeconfig: None,
         annotation: context.before.map_or_else(|| json!({ "spec": {} }), annotation),
     };

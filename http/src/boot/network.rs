@@ -172,7 +172,7 @@ impl Dhcps {
                     }
                 };
                 let packet = packet.get(..length).unwrap_or_default();
-                let from = Some(from).filter(|_| is_proxy);
+                let from = is_proxy.then_some(from);
                 if let Some((reply, to)) = service.answer(boot, packet, from).await
                     && let Err(error) = says.send_to(&reply, to).await
                 {

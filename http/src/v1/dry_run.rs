@@ -284,7 +284,7 @@ fn outlook(foreseen: &Foreseen) -> Outlook {
 
 fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves, is_urgent: bool) -> Planned {
     let ObjectChange { before, object, removed, owners, .. } = change;
-    let after = Some(&**object).filter(|_| !removed);
+    let after = (!removed).then_some(&**object);
     let Alteration { mut paths, labels, .. } = Alteration::between(before.as_deref(), after);
     paths.retain(|it| !object.key.is_node() || !resources::is_bookkeeping(&object.cfg, &it.path));
     let hold = forecast.held.get(&object.uid);
@@ -322,7 +322,7 @@ fn also(
     let owner = |key: &Option<ObjectRef>| key.as_ref().map(reference);
     let owned = (from != to && after.is_some())
         .then(|| TurnView::Owner { from: owner(from), to: owner(to) });
-    let held = before.map(|object| object.on_delete).unwrap_or_default();
+    let held = before.map_or_default(|object| object.on_delete);
     let on_delete = after.map(|object| object.on_delete).filter(|now| *now != held);
     owned.into_iter().chain(on_delete.map(|to| TurnView::OnDelete { to })).collect()
 }

@@ -150,7 +150,7 @@ fn shorten(path: &str) -> String {
 /// Turns what no route took into a problem.
 async fn recover(rejection: Rejection) -> Result<Response, Infallible> {
     let asked = rejection.find::<RequestLine>();
-    let path = || asked.map(|asked| asked.path.clone()).unwrap_or_default();
+    let path = || asked.map_or_default(|asked| asked.path.clone());
     let is_asked_otherwise =
         |asked: &&RequestLine| table::find(asked.method.as_str(), &asked.whole).is_none();
     let allowed = asked.filter(is_asked_otherwise).and_then(|asked| front::allowed(&asked.whole));
@@ -159,7 +159,7 @@ async fn recover(rejection: Rejection) -> Result<Response, Infallible> {
     } else if rejection.find::<InvalidQuery>().is_some() {
         Problem::query("query", "it cannot be read; write name=value&name=value")
     } else if allowed.is_some() || rejection.find::<MethodNotAllowed>().is_some() {
-        let method = asked.map(|asked| asked.method.to_string()).unwrap_or_default();
+        let method = asked.map_or_default(|asked| asked.method.to_string());
         Problem::MethodNotAllowed { method, path: path() }
     } else {
         Problem::NoSuchRoute(path())

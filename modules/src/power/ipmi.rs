@@ -354,7 +354,7 @@ impl Ipmi {
             let listed = conversation.list(&mut known).await;
             lock(&self.sensors).insert(machine.address.clone(), known.clone());
             if known.next != sensors::LAST {
-                let cause = listed.err().map(|failure| failure.to_string()).unwrap_or_default();
+                let cause = listed.err().map_or_default(|failure| failure.to_string());
                 measured.error =
                     Some(format!("the list of sensors is incomplete{}", after_colon(&cause)));
             }

@@ -141,7 +141,7 @@ async fn simulate(command: &[&str], packages: &[&Instance], limit: Duration) -> 
         BTreeSet::new()
     } else {
         // A package that comes back takes the place of its replacement.
-        packages.last().map(|it| declared::undone(it)).unwrap_or_default()
+        packages.last().map_or_default(|it| declared::undone(it))
     };
     Declared::beside(packages).check_apt(&plan, is_removal, &may_go)?;
     let is_planned = |package: &str| {
@@ -169,7 +169,7 @@ async fn dnf_install(words: &[&str], packages: &[&Instance]) -> Result {
     let simulation = [&["dnf", "--assumeno", DNF[3]], &command[..], &["--allowerasing"]].concat();
     // It exits with status 1 both when it declines its plan and when it has none.
     let plan = tool::query_for(&simulation, "Transaction Summary", TRANSACTION_TIMEOUT).await?;
-    let may_go = packages.last().map(|it| declared::undone(it)).unwrap_or_default();
+    let may_go = packages.last().map_or_default(|it| declared::undone(it));
     Declared::beside(packages).check_dnf(&plan, &may_go)?;
     let removes = plan.lines().any(|it| it.starts_with("Removing"));
     transaction(&[&DNF, &command, if removes { &["--allowerasing"] } else { &[] }]).await

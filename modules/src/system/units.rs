@@ -89,7 +89,7 @@ async fn running_drift(
         return Ok(Some("it was started with older files, and needs a reload".to_owned()));
     }
     let others = if desired.is_enforced { None } else { restarted_with(unit).await? };
-    let others = others.map(|it| format!("; {it}")).unwrap_or_default();
+    let others = others.map_or_default(|it| format!("; {it}"));
     Ok(Some(format!("it was started with older files, and needs a restart{others}")))
 }
 

@@ -94,7 +94,7 @@ fn row(path: &PathSpec) -> String {
         Type::Texts => "list of strings".to_owned(),
         Type::Share => "count or `%`".to_owned(),
     };
-    let unit = path.unit.as_ref().map(|unit| format!(" {unit}")).unwrap_or_default();
+    let unit = path.unit.as_ref().map_or_default(|unit| format!(" {unit}"));
     format!("| `{}` | {} | {values}{unit} |\n", path.path, path.told().0)
 }
 

@@ -119,9 +119,9 @@ impl Job {
             has_nodes: false,
             node: node.clone(),
             labels: template::labels_of(cfg, prefix),
-            cfg: scope
-                .map(|it| cfg.section(it.1).filtered(|path| !inherit::is_recorded(path)))
-                .unwrap_or_default(),
+            cfg: scope.map_or_default(|it| {
+                cfg.section(it.1).filtered(|path| !inherit::is_recorded(path))
+            }),
             facts: host,
             item: None,
             includes: None,

@@ -133,7 +133,7 @@ impl<R: Read> Archive<R> {
         if kind.is_file() {
             let (size, map) = self.sparse_map(header, records)?;
             let (mut end, mut total) = (0, 0);
-            for pair in map.chunks_exact(2).filter(|pair| pair[1] > 0) {
+            for pair in map.as_chunks::<2>().0.iter().filter(|pair| pair[1] > 0) {
                 let next = pair[0].checked_add(pair[1]).filter(|it| pair[0] >= end && *it <= size);
                 end = next.context("its sparse map is out of order")?;
                 total += pair[1];

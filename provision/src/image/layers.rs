@@ -176,7 +176,7 @@ impl Source {
 }
 
 fn items(list: &Json) -> &[Json] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
+    list.as_array().map_or_default(Vec::as_slice)
 }
 
 fn verify(name: &str, content: impl Read, expected: &Digest) -> Result<()> {

@@ -94,7 +94,12 @@ impl Losses {
 fn group_permissions(acl: &[u8]) -> Option<u32> {
     const GROUP_TAG: u8 = 4;
     let entries: Vec<Option<u32>> = if let Some(entries) = acl.strip_prefix(&[2, 0, 0, 0]) {
-        entries.chunks_exact(8).map(|it| (it[0] == GROUP_TAG).then_some(it[2].into())).collect()
+        entries
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|it| (it[0] == GROUP_TAG).then_some(it[2].into()))
+            .collect()
     } else {
         let group = |entry: &str| {
             let letters = entry.strip_prefix("group::")?.chars().take(3);

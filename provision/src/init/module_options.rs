@@ -36,7 +36,7 @@ impl ModuleOptions {
     }
 
     pub(super) fn of(&self, module: &str) -> String {
-        self.parameters.get(module).map(|all| all.join(" ")).unwrap_or_default()
+        self.parameters.get(module).map_or_default(|all| all.join(" "))
     }
 
     pub(super) fn is_blacklisted(&self, module: &str) -> bool {

@@ -139,7 +139,7 @@ pub fn spend(
 }
 
 fn write(node: &Object, record: Option<&Object>, values: Vec<(&str, Value)>, note: &str) -> Txn {
-    let cfg = with(record.map(|record| record.cfg.clone()).unwrap_or_default(), values);
+    let cfg = with(record.map_or_default(|record| record.cfg.clone()), values);
     let is = record.map_or(Condition::Absent, |record| Condition::Revision(record.revision));
     Txn {
         preconditions: vec![Precondition { object: key(node), is }],

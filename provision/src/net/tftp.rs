@@ -144,7 +144,7 @@ impl Transfer {
             let value = if *name == "tsize" { file.len() } else { *value };
             options.extend_from_slice(format!("{name}\0{value}\0").as_bytes());
         }
-        let options = Some(options).filter(|_| !request.options.is_empty());
+        let options = (!request.options.is_empty()).then_some(options);
         let seconds = request.option("timeout").and_then(|seconds| u64::try_from(seconds).ok());
         Self {
             file,

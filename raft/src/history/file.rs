@@ -257,7 +257,7 @@ impl Files {
 
     /// Marks that everything up to a revision is held.
     pub(super) fn mark(&mut self, upto: Revision) -> io::Result<()> {
-        let at = self.volumes.last().map(|volume| volume.newest_at).unwrap_or_default();
+        let at = self.volumes.last().map_or_default(|volume| volume.newest_at);
         let (author, changes) = (String::new(), Vec::new());
         self.append(&Record {
             revision: upto,

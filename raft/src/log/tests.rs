@@ -321,7 +321,7 @@ async fn damage_in_a_sealed_segment_is_refused() {
         let mut bytes = fs::read(&path).unwrap();
         bytes[at] ^= 1;
         fs::write(&path, bytes).unwrap();
-        let error = open(folder.path()).err().map(|error| error.to_string()).unwrap_or_default();
+        let error = open(folder.path()).err().map_or_default(|error| error.to_string());
         assert!(error.contains(&path.display().to_string()), "{error}");
         assert!(error.contains("join again"), "{error}");
     }

@@ -198,7 +198,7 @@ fn describe(quorum: &ClusterView, now: SystemTime, look: Look) -> String {
         );
     }
     let advice = quorum.restart_advice.as_ref();
-    let advice = advice.map(|advice| format!("\n{advice}\n")).unwrap_or_default();
+    let advice = advice.map_or_default(|advice| format!("\n{advice}\n"));
     head + &rows.render(look) + &advice + &levels(quorum)
 }
 

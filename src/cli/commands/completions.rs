@@ -27,7 +27,7 @@ impl Args {
 
 /// How the shell finds this program: by its name where it was typed so, else by its place.
 fn program() -> PathBuf {
-    let typed = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    let typed = std::env::args_os().next().map_or_default(PathBuf::from);
     if typed.components().count() > 1 {
         return std::env::current_exe().unwrap_or(typed);
     }

@@ -35,7 +35,7 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         match self.verb {
             Verb::Show { part } => {
-                let part = part.map(|part| format!("/{}", encode(&part))).unwrap_or_default();
+                let part = part.map_or_default(|part| format!("/{}", encode(&part)));
                 let shown = client.raw_get(&format!("/v1/debug{part}")).await;
                 let shown = shown.map_err(|error| {
                     let is_unknown = error.code() == Some("no_such_thing");

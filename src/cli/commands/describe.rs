@@ -197,13 +197,13 @@ fn paths(
     is_shown: impl Fn(&str) -> bool,
 ) -> table::Rows<4> {
     let mut rows = table::table(["PATH", "CFG", "DSC", inherited.map_or("", |_| "FROM")]);
-    let cfg = inherited.map(|it| &it.state).or(object.cfg.as_ref()).map(flat).unwrap_or_default();
-    let dsc = object.dsc.as_ref().map(flat).unwrap_or_default();
+    let cfg = inherited.map(|it| &it.state).or(object.cfg.as_ref()).map_or_default(flat);
+    let dsc = object.dsc.as_ref().map_or_default(flat);
     let all: std::collections::BTreeSet<&String> = cfg.keys().chain(dsc.keys()).collect();
     let stale = object.stale.clone().unwrap_or_default();
     for path in all.into_iter().filter(|it| is_shown(it.as_str())) {
         let shown = |values: &BTreeMap<String, String>| {
-            values.get(path).map(|value| look.short(value, VALUE_CHARS_MAX)).unwrap_or_default()
+            values.get(path).map_or_default(|value| look.short(value, VALUE_CHARS_MAX))
         };
         let mark = if stale.contains(path) { "stale" } else { " " };
         let origin = inherited.and_then(|it| it.origins.get(path));

@@ -124,7 +124,7 @@ impl Args {
         };
         // Named objects need not exist any more.
         if let Some(names) = objects.names() {
-            let within = objects.namespace().map(|it| format!("{it}/")).unwrap_or_default();
+            let within = objects.namespace().map_or_default(|it| format!("{it}/"));
             return Ok(Wanted::These(
                 names.iter().map(|it| format!("{kind}/{within}{it}")).collect(),
             ));

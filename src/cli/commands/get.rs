@@ -287,7 +287,7 @@ fn wide(items: &[ObjectView], now: SystemTime) -> table::Rows<11> {
     let mut rows = table::table(names);
     for object in items {
         let [phase, since, step, reason] = standing(object, now);
-        let attempts = object.status.as_ref().map(|status| status.attempts).unwrap_or_default();
+        let attempts = object.status.as_ref().map_or_default(|status| status.attempts);
         rows.row([
             table::text(called(object)),
             table::text(link(object)),

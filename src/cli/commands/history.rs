@@ -96,7 +96,7 @@ fn revisions(revisions: impl Iterator<Item = u64>) -> String {
 fn versions(history: &HistoryView, look: Look) -> String {
     let mut text = Vec::new();
     for item in &history.items {
-        let note = item.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+        let note = item.note.as_ref().map_or_default(|note| format!(": {note}"));
         let (word, by) = (word(item.change), &item.author);
         let head = format!("revision {}  {}  {word} by {by}{note}", item.revision, item.time);
         text.push(printable(&head).into_owned());

@@ -67,7 +67,7 @@ async fn list(client: &Client, format: Format, console: &Console) -> Result<(), 
                 rows.row([
                     text(&image.name),
                     text(mib(image.bytes)),
-                    text(image.root_bytes.map(mib).unwrap_or_default()),
+                    text(image.root_bytes.map_or_default(mib)),
                     text(members(image)),
                 ]);
             }

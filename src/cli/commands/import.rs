@@ -81,7 +81,7 @@ impl Input {
             console.note(format!("not translated: {skipped}"));
         }
         for (name, line) in &imported.secrets {
-            let place = line.map(|line| format!(", see line {line}")).unwrap_or_default();
+            let place = line.map_or_default(|line| format!(", see line {line}"));
             console.note(format!(
                 "next: kraken secret set {name}  # USER:PASSWORD of the BMCs{place}"
             ));

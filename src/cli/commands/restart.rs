@@ -129,7 +129,7 @@ fn absent(service: &Name, without: &[&str], found: &[ObjectView]) -> Failure {
     }
     let others = known.iter().copied().filter(|known| *known != service.as_str());
     let meant = nearest(service.as_str(), others);
-    let meant = meant.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
+    let meant = meant.map_or_default(|near| format!(" (did you mean {near}?)"));
     let failure = Failure::failed(format!("no service {service} is configured on {on}{meant}"));
     if known.is_empty() {
         return failure;

@@ -159,7 +159,7 @@ async fn rollouts(policy: Option<&Name>, client: &Client) -> Result<Vec<RolloutV
     let mut all = client.raw_get("/v1/rollouts").await?.json::<List<RolloutView>>()?.items;
     all.retain(|it| policy.is_none_or(|name| name.as_str() == it.policy));
     if all.is_empty() {
-        let name = policy.map(|name| format!(" {name}")).unwrap_or_default();
+        let name = policy.map_or_default(|name| format!(" {name}"));
         return Err(Failure::failed(format!(
             "there is no policy{name} with a canary or scope all"
         ))

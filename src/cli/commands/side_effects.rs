@@ -27,7 +27,7 @@ pub(super) async fn confirm(
 ) -> Result<(), Failure> {
     let mut accepted = Vec::new();
     loop {
-        let effects = plan().await.map(|it| it.outlook.side_effects).unwrap_or_default();
+        let effects = plan().await.map_or_default(|it| it.outlook.side_effects);
         if effects.is_empty() || effects == accepted {
             return Ok(());
         }

@@ -59,7 +59,7 @@ impl Lookup {
         let ask = |client: Client| async move {
             client.raw_get(&path).await.ok()?.json::<List<ObjectView>>().ok()
         };
-        self.ask(ask).map(|list| list.items).unwrap_or_default()
+        self.ask(ask).map_or_default(|list| list.items)
     }
 
     /// The names of all kinds.

@@ -75,7 +75,7 @@ pub(super) fn printed(shell: Shell, candidates: &[CompletionCandidate], kept: us
     for candidate in candidates.iter().filter(|candidate| !candidate.is_hide_set()) {
         let word = candidate.get_value().to_string_lossy();
         let word = word.get(kept..).unwrap_or(&word);
-        let help = candidate.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = candidate.get_help().map_or_default(ToString::to_string);
         let help = help.lines().next().unwrap_or_default();
         let line = match (shell, help) {
             (Shell::Bash, _) | (Shell::Fish, "") => word.to_owned(),

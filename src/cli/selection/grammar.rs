@@ -81,7 +81,7 @@ impl Word {
             ([first], Some(kind)) => {
                 let repeats = kinds.is_namespaced(kind) == Some(false)
                     && kinds.find(first.as_str()) == Some(kind);
-                (kind, Some(first).filter(|_| !repeats))
+                (kind, (!repeats).then_some(first))
             }
             ([kind, rest @ ..], _) => (kinds.resolve(kind.as_str()), rest.first()),
         }
@@ -147,7 +147,7 @@ mod tests {
             scope.possible_kind(&words).is_some_and(|word| kinds.find(word.as_str()).is_some());
         let Selection { kind, objects } =
             parse(&scope, &words, kind_first, &kinds).map_err(|it| it.words().unwrap())?;
-        Ok(format!("{kind} {}", objects.map(|it| it.to_string()).unwrap_or_default()))
+        Ok(format!("{kind} {}", objects.map_or_default(|it| it.to_string())))
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl Identity {
         })?;
         serde_json::from_slice(&output.stdout).map_err(|_| {
             let said = String::from_utf8_lossy(&output.stderr);
-            let said = said.lines().next().map(|it| format!(": {it:.200}")).unwrap_or_default();
+            let said = said.lines().next().map_or_default(|it| format!(": {it:.200}"));
             format!(
                 "the file is not a working Kraken that has the command upgrade ({}{said})",
                 output.status

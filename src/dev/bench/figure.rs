@@ -42,8 +42,8 @@ fn aims(figures: &[Figure], look: Look) -> String {
             text(figure.unit()),
             text(number(figure.spreads()[0].0)),
             text(number(figure.spreads()[0].1)),
-            text(figure.aim().map(number).unwrap_or_default()),
-            text(figure.ratio().map(number).unwrap_or_default()),
+            text(figure.aim().map_or_default(number)),
+            text(figure.ratio().map_or_default(number)),
             text(figure.runs()),
         ]);
     }
@@ -62,9 +62,9 @@ fn pairs(figures: &[Figure], look: Look) -> String {
             text(figure.unit()),
             text(span(figure.spreads()[0])),
             text(figure.peer().unwrap_or_default()),
-            text(figure.peer_value().map(number).unwrap_or_default()),
-            text(figure.peer().map(|_| span(figure.spreads()[1])).unwrap_or_default()),
-            text(figure.ratio().map(number).unwrap_or_default()),
+            text(figure.peer_value().map_or_default(number)),
+            text(figure.peer().map_or_default(|_| span(figure.spreads()[1]))),
+            text(figure.ratio().map_or_default(number)),
             text(figure.runs()),
         ]);
     }

@@ -262,7 +262,7 @@ fn whole_fleet(objects: usize, effort: Effort) -> Result<Vec<Figure>, Failure> {
         }
         let planned = (0..effort.runs).map(|_| fleet.plan());
         let planned = planned.map(|(secs, steps)| if steps > 0 { secs } else { f64::NAN });
-        let of_target = |target: f64| Some(target).filter(|_| is_complete);
+        let of_target = |target: f64| is_complete.then_some(target);
         figures.push(Figure::of(&name, "s", of_target(1.0), planned));
         figures.push(Figure::of(format!("{name}.decide"), "s", None, decided));
         figures.push(Figure::of(format!("{name}.memory"), "bytes", of_target(1_024.0), [held]));

@@ -170,7 +170,7 @@ fn describe(status: std::io::Result<ExitStatus>, node: &Node) -> String {
         }
         (None, code) => {
             let code = code.unwrap_or_default();
-            let words = last_words(node).map(|words| format!(": {words}")).unwrap_or_default();
+            let words = last_words(node).map_or_default(|words| format!(": {words}"));
             format!("exited with status {code}{words}")
         }
     }

@@ -8,8 +8,6 @@
 //! * whoever runs the test is called `root`;
 //! * of lines that say how far the same thing is (`3 of 8 nodes have converged`) the last counts.
 
-#![expect(clippy::unwrap_used, reason = "a pattern that does not compile should fail the test")]
-
 use std::sync::LazyLock;
 
 use regex::Regex;

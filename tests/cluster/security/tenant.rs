@@ -94,7 +94,7 @@ fn requests(document: &Json) -> Vec<[String; 3]> {
         let path = parts.collect::<Vec<_>>().join("/");
         for (method, operation) in entries(&operations) {
             let example = operation.pointer("/requestBody/content/application~1json/example");
-            let body = example.map(Json::to_string).unwrap_or_default();
+            let body = example.map_or_default(Json::to_string);
             let body =
                 ["n[1-2]", "n[7-8]", "n1"].iter().fold(body, |body, it| body.replace(it, "NAME"));
             let taken = operation["parameters"].to_string();

@@ -223,11 +223,11 @@ impl TestCluster {
         let data = shape.data.get(name).cloned().unwrap_or_else(|| folder.join("data"));
         let file = folder.join("kraken.toml");
         let place = data.display();
-        let more = shape.config.get(name).map(String::as_str).unwrap_or_default();
+        let more = shape.config.get(name).map_or_default(String::as_str);
         fs::write(&file, format!("[node]\nname = \"{name}\"\ndata = \"{place}\"\n{config}{more}"))?;
         let host = self.lab.as_ref().and_then(|lab| lab.host(name).ok());
         let mut words: Vec<OsString> =
-            host.map(Host::prefix).unwrap_or_default().into_iter().map(Into::into).collect();
+            host.map_or_default(Host::prefix).into_iter().map(Into::into).collect();
         if shape.nice > 0 {
             // It becomes the program, as what gives it a network does.
             words.extend(["nice".into(), "-n".into(), shape.nice.to_string().into()]);

@@ -255,7 +255,7 @@ fn text(attributes: Vec<KeyValue>) -> BTreeMap<String, String> {
     let text = |value: AnyValue| {
         value.text.or_else(|| value.number.map(|number| number.to_string())).unwrap_or_default()
     };
-    let pair = |pair: KeyValue| (pair.key, pair.value.map(text).unwrap_or_default());
+    let pair = |pair: KeyValue| (pair.key, pair.value.map_or_default(text));
     attributes.into_iter().map(pair).collect()
 }
 

@@ -94,7 +94,7 @@ impl Kube {
             shell
                 .soon(&format!("./{name}-http readyz"), "ok")
                 .await
-                .map_err(|why| why.context(jobs.last().map(Job::tail).unwrap_or_default()))?;
+                .map_err(|why| why.context(jobs.last().map_or_default(Job::tail)))?;
             let options = format!(
                 "kubeconfig=@{name}.yaml secure-port=0 leader-elect=false \
     controllers=deployment,replicaset,garbagecollector,namespace,pvc-protection,\

@@ -82,7 +82,7 @@ pub(super) async fn next(arrivals: &mut Option<Arrivals>) -> Option<Arrival> {
 impl Driver {
     /// A node wants to attach below the child.
     pub(super) fn arrives(&mut self, below: Box<Below>) {
-        let relay = self.downlink().attached().map(|it| it.node.to_string()).unwrap_or_default();
+        let relay = self.downlink().attached().map_or_default(|it| it.node.to_string());
         let (from, options) = (format!("{relay} or behind it"), self.options.clone());
         self.arrivals.get_or_insert_with(Arrivals::new).ask(below, from, options);
     }

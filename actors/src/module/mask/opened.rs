@@ -178,8 +178,7 @@ mod tests {
                 opened = start();
                 opened
                     .add(&name, version(number).as_bytes())
-                    .map(|save| save().unwrap())
-                    .unwrap_or_default();
+                    .map_or_default(|save| save().unwrap());
             }
             let mut text = [0, 1, VERSIONS_MAX].map(version).join(" ");
             opened.mask(&mut text, false);

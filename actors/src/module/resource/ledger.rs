@@ -155,7 +155,7 @@ impl Ledger {
 
     /// The settings that have an original of the present takeover.
     pub(super) fn keys(&self, identity: &str) -> Vec<String> {
-        lock(&self.index).entries.get(identity).map(Entry::keys).unwrap_or_default()
+        lock(&self.index).entries.get(identity).map_or_default(Entry::keys)
     }
 
     /// Whether a setting is no longer enforced, and Kraken did not change it while it was.

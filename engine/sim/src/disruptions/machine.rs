@@ -237,7 +237,7 @@ impl Machine {
         catalog: &Catalog,
         now: u64,
     ) -> Result<(), String> {
-        let name = dispatch.instance.bindings.first().map(ToString::to_string).unwrap_or_default();
+        let name = dispatch.instance.bindings.first().map_or_default(ToString::to_string);
         let version = |name: &str| node.cfg.get(&format!("/things/{name}/version")).cloned();
         if name == "second" && self.things.get("first") != Some(&version("first")) {
             return Err(format!("order: {} changes its second thing first", self.name));

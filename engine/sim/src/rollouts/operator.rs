@@ -210,7 +210,7 @@ impl World {
             }
             Step::Loosen(edit) => {
                 let (object, unset) = (self.policy(), vec![Path::constant("/canary")]);
-                let cfg = self.log.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
+                let cfg = self.log.store.find(&object).map_or_default(|it| it.cfg.clone());
                 let loosen =
                     Op::Merge { target: Target::One(object.clone()), set: State::new(), unset };
                 let ops = vec![self.edit(edit), loosen];
@@ -253,7 +253,7 @@ impl World {
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
         let object = key(PROFILE_KIND, from);
-        let cfg = self.log.store.find(&object).map(|it| it.cfg.clone()).unwrap_or_default();
+        let cfg = self.log.store.find(&object).map_or_default(|it| it.cfg.clone());
         self.write(vec![Op::Delete { object, force: true }, put(key(PROFILE_KIND, to), cfg)])
     }
 

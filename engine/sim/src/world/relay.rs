@@ -211,7 +211,7 @@ impl World {
 
     /// The sessions of a relay hear that it stands otherwise to its parent.
     pub(super) fn stands(&mut self, place: Place) {
-        for link in self.downlinks.get(place).map(Downlinks::links).unwrap_or_default() {
+        for link in self.downlinks.get(place).map_or_default(Downlinks::links) {
             self.step((place, link), |downlink, parent| downlink.follow_standing(parent.node));
         }
     }

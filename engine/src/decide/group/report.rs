@@ -78,8 +78,7 @@ impl<'a> Round<'a> {
 
     fn about(&self, member: &Member) -> String {
         let (name, spec) = (&member.object.key.name, &self.group.spec);
-        let site =
-            member.site.as_ref().map(|site| format!(" on {}", called(site))).unwrap_or_default();
+        let site = member.site.as_ref().map_or_default(|site| format!(" on {}", called(site)));
         let how = match &member.health {
             _ if member.is_leaving => {
                 return format!("{name}{site} is leaving: {}", member.health.why());
@@ -96,7 +95,7 @@ impl<'a> Round<'a> {
             .filter(|due| *due > self.now && member.is_counted && self.out.waits.is_empty());
         format!(
             "{name}{site}{how}{}",
-            due.map(|due| format!("; replaced in {}", span(due, self.now))).unwrap_or_default()
+            due.map_or_default(|due| format!("; replaced in {}", span(due, self.now)))
         )
     }
 

@@ -43,7 +43,7 @@ pub(super) fn target(
                     let wanted = bounded((value / each).ceil() as usize);
                     let (since, most) = was_below
                         .map_or((now.steady, wanted), |(since, most)| (since, most.max(wanted)));
-                    *below = Some((since, most)).filter(|_| wanted < held);
+                    *below = (wanted < held).then_some((since, most));
                     if wanted < held && now.steady < since.after_ms(SHRINK_AFTER_MS) {
                         (held, format!("it shrinks to {most} if {metric} stays low for 5 min"))
                     } else {

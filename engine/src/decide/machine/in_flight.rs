@@ -331,7 +331,7 @@ impl Machine {
         if self.counts.stray(&self.failure(flight, &step, error, scope)).is_some() {
             self.counts.mark(&step, flight.marks(subject));
         }
-        let place = flight.astray(subject).map(|path| format!(": see {path}")).unwrap_or_default();
+        let place = flight.astray(subject).map_or_default(|path| format!(": see {path}"));
         let text = format!("{step} ended, and is not counted: {error}{place}");
         self.close(flight, EventKind::AttemptFailed, text, scope);
         self.decide(subject, scope);

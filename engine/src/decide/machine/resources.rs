@@ -479,7 +479,7 @@ impl Machine {
 
     /// The attempts of resources that have ended and begun since the last call.
     pub(crate) fn take_resource_attempts(&mut self) -> Vec<Succession> {
-        self.resources.as_mut().map(|it| mem::take(&mut it.successions)).unwrap_or_default()
+        self.resources.as_mut().map_or_default(|it| mem::take(&mut it.successions))
     }
 }
 

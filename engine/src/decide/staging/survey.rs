@@ -77,7 +77,7 @@ impl<'a> Survey<'a> {
             .map(|it| Standing::of(&facts, it, (policy, total), &reachable, &cut_off))
             .collect();
         let rollout = store.staging().rollouts.get(&policy.uid);
-        let mut failed = rollout.map(|it| it.tolerated.clone()).unwrap_or_default();
+        let mut failed = rollout.map_or_default(|it| it.tolerated.clone());
         failed.extend(changes.iter().flat_map(|it| it.failed.clone()));
         let has_failed =
             |uid: &Uid| store.object(*uid).is_none_or(|it| failed.contains_key(&it.key.name));
@@ -97,7 +97,7 @@ impl<'a> Survey<'a> {
             policy,
             total,
             is_paused: rollout.is_some_and(|it| it.is_paused),
-            revision: rollout.map(|it| it.revision).unwrap_or_default(),
+            revision: rollout.map_or_default(|it| it.revision),
             updated: updated.collect(),
             changes,
             in_flight,

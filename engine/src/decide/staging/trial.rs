@@ -289,7 +289,7 @@ impl<'a> Facts<'a> {
                     .zip(deadline)
                     .is_some_and(|it| self.watched_ms(it.0) >= whole_ms(it.1))
                 {
-                    let step = step.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+                    let step = step.as_ref().map_or_default(|it| format!(": {it}"));
                     next.failure
                         .get_or_insert(format!("it has not converged by the deadline{step}"));
                 }

@@ -74,7 +74,7 @@ impl Node {
     }
 
     fn mark(&mut self, uid: Uid, now: Millis) {
-        let pace = self.fleet.object(uid).map(|it| Pace::of(&it.labels)).unwrap_or_default();
+        let pace = self.fleet.object(uid).map_or_default(|it| Pace::of(&it.labels));
         self.set_mark(uid, Mark { until: now.after_ms(lasts_ms(pace)), stale_until: None });
     }
 

@@ -210,7 +210,7 @@ impl Session {
 
     /// How often the child is heard of.
     pub fn pace(&self) -> Pace {
-        self.hello.as_ref().map(|hello| hello.pace).unwrap_or_default()
+        self.hello.as_ref().map_or_default(|hello| hello.pace)
     }
 
     fn role(&self) -> Option<Role> {
@@ -455,7 +455,7 @@ impl Session {
 
     fn answers_for_another(&mut self, node: &Name) -> Effect {
         self.refused = self.refused.saturating_add(1);
-        let who = self.hello.as_ref().map(|hello| hello.node.to_string()).unwrap_or_default();
+        let who = self.hello.as_ref().map_or_default(|hello| hello.node.to_string());
         Effect::Alarm(format!("{who} answers for {node}"))
     }
 

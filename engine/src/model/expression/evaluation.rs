@@ -214,7 +214,7 @@ impl Evaluation {
         let (mut failed, mut pending, mut withheld) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (prefix, unknown) in unknowns {
             let name = prefix.trim_matches('/');
-            let own = self.instances.get(*prefix).map(resource::prefixes).unwrap_or_default();
+            let own = self.instances.get(*prefix).map_or_default(resource::prefixes);
             if resource::is_observed(cfg, prefix) {
                 for it in own {
                     evaluated.put(&[it, resource::OBSERVED].concat(), Some(true.into()));

@@ -18,7 +18,7 @@ impl PathSpec {
         if !self.code || doc.ends_with(CODE) {
             return Cow::Borrowed(&self.doc);
         }
-        let remedy = remedy.map(|remedy| format!("{REMEDY}{remedy}")).unwrap_or_default();
+        let remedy = remedy.map_or_default(|remedy| format!("{REMEDY}{remedy}"));
         format!("{} {CODE}{remedy}", doc.trim_end()).trim_start().to_owned().into()
     }
 

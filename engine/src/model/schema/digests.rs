@@ -16,8 +16,7 @@ pub fn digest_of(cfg: &State, patterns: &[Pattern], bindings: &Bindings) -> Valu
         found.any(|found| found.starts_with(bindings))
     };
     // Only the paths of one resource are read, if the patterns have that form.
-    let top =
-        patterns.first().map(|pattern| format!("/{}/", head(pattern.as_str()))).unwrap_or_default();
+    let top = patterns.first().map_or_default(|pattern| format!("/{}/", head(pattern.as_str())));
     let is_named =
         |it: &Pattern| it.as_str().strip_prefix(&top).is_some_and(|it| it.starts_with("*/"));
     let name = bindings.first().filter(|_| patterns.iter().all(is_named));

@@ -263,9 +263,7 @@ impl Security {
     /// What a role grants through a binding or a token.
     pub fn grants(&self, through: &str, role: &Name, namespace: Option<&Name>) -> Vec<Grant> {
         let source = format!("{through} (role {role})");
-        self.role(role)
-            .map(|rules| Grant::of(rules, Some(role), &source, namespace))
-            .unwrap_or_default()
+        self.role(role).map_or_default(|rules| Grant::of(rules, Some(role), &source, namespace))
     }
 
     /// Whether roles are not held against a caller, as far as objects go.

@@ -212,7 +212,7 @@ impl Tracer {
     /// An object is gone, or not decided here any more.
     pub fn gone(&mut self, lane: Lane, uid: Uid, now: Micros) -> Vec<Span> {
         let gone = self.objects.remove(&(lane, uid));
-        self.told(gone.map(|mut gone| gone.end(lane, now, "gone", None)).unwrap_or_default())
+        self.told(gone.map_or_default(|mut gone| gone.end(lane, now, "gone", None)))
     }
 
     /// A lane is not decided here any more: somebody else tells the rest.

@@ -173,7 +173,7 @@ impl Inputs {
             added.put(path, Some(name.as_str().into()));
         }
         added.put_all(&self.derived);
-        let mut users = Pin::all(cfg).next().map(|_| secrets_of(schema, cfg)).unwrap_or_default();
+        let mut users = Pin::all(cfg).next().map_or_default(|_| secrets_of(schema, cfg));
         // Those that only a variable names are not in `cfg` yet.
         let named = self.secrets.iter().take_while(|_| Pin::all(cfg).next().is_some());
         users.extend(named.filter_map(|it| Some((resource::split(&it.0)?.0, it.1.clone()))));

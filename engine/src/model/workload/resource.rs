@@ -56,7 +56,7 @@ pub fn custom_group(object: &Json) -> Option<&str> {
 
 /// `KIND[.GROUP] [NAMESPACE/]NAME`, which is the same in every API version.
 pub fn title(object: &Json) -> String {
-    let group = custom_group(object).map(|group| format!(".{group}")).unwrap_or_default();
+    let group = custom_group(object).map_or_default(|group| format!(".{group}"));
     let (kind, name) = (text(&object["kind"]), text(&object["metadata"]["name"]));
     match text(&object["metadata"]["namespace"]) {
         "" => format!("{kind}{group} {name}"),

@@ -49,7 +49,7 @@ pub enum DeclaredError {
 }
 
 fn first(problems: &[Problem]) -> String {
-    problems.first().map(ToString::to_string).unwrap_or_default()
+    problems.first().map_or_default(ToString::to_string)
 }
 
 /// A manifest as it travels.

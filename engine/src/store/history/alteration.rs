@@ -75,15 +75,14 @@ impl Alteration {
             let paths = object.into_iter().flat_map(|object| object.cfg.iter());
             paths.map(|(path, value)| (path.clone(), value.clone())).collect()
         };
-        let labels = |object: Option<&Object>| {
-            object.map(|object| object.labels.clone()).unwrap_or_default()
-        };
+        let labels =
+            |object: Option<&Object>| object.map_or_default(|object| object.labels.clone());
         let path = |(path, before, after)| PathChange { path, before, after };
         let label = |(label, before, after)| LabelChange { label, before, after };
         Self {
             paths: entries(cfg(before), cfg(after)).map(path).collect(),
             labels: entries(labels(before), labels(after)).map(label).collect(),
-            turns: after.map(|after| turns(before, after)).unwrap_or_default(),
+            turns: after.map_or_default(|after| turns(before, after)),
         }
     }
 }
@@ -128,7 +127,7 @@ fn turns(before: Option<&Object>, after: &Object) -> Vec<Turn> {
     if owner != after.owner {
         turns.push(Turn::Owner { before: owner, after: after.owner });
     }
-    if before.map(|object| object.on_delete).unwrap_or_default() != after.on_delete {
+    if before.map_or_default(|object| object.on_delete) != after.on_delete {
         turns.push(Turn::OnDelete(after.on_delete));
     }
     if let Some(before) = before

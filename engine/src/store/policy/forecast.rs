@@ -254,7 +254,7 @@ impl Run {
         let of = |under: &[Cover]| under.iter().any(|cover| cover.policy == policy.uid);
         let waiting = self.queues.iter().filter(|((under, _), _)| of(under));
         let fronts = waiting.filter_map(|(_, queue)| queue.front());
-        let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
+        let base = policy.position.as_ref().map_or_default(|position| position.base);
         Facts {
             total: self.rules.total(policy.uid),
             begun: self.tally.begun(&self.rules, policy.uid, base),

@@ -178,7 +178,7 @@ impl Assigner<'_> {
         let mut selected: Vec<_> = all.filter(|(_, it)| it.selects(&node.labels)).collect();
         selected.sort_by_key(|(_, profile)| profile.priority);
         let selected = list(selected.into_iter().map(|(id, _)| id.as_str()));
-        let key = (enforced.map(layers_of).unwrap_or_default(), selected);
+        let key = (enforced.map_or_default(layers_of), selected);
         let layers = self.layers.entry(key).or_insert_with_key(|(before, selected)| {
             let current = profiles.listed(selected.as_ref());
             let lists = &before[usize::from(!self.adds_former)..2];

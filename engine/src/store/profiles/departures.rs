@@ -225,7 +225,7 @@ impl<'a> Departures<'a> {
     ) -> Result<Option<Value>, Fault> {
         let (schema, empty) = (self.schema, State::new());
         let old = enforced.map_or(&empty, |it| &it.cfg);
-        let earlier = enforced.map(|it| earlier_labels(profiles, it, node)).unwrap_or_default();
+        let earlier = enforced.map_or_default(|it| earlier_labels(profiles, it, node));
         let is_dropped = self.is_dropped(profiles, node, old, &earlier);
         let key: Key = (
             [old, &node.cfg, cfg].map(|it| (layers_of(it), schema.is_observing(it))),

@@ -135,7 +135,7 @@ impl Store {
         let is_own = write.proposal.by.as_ref().is_some_and(|it| it.proof == Proof::Engine);
         let schema = self.catalog.node_schema().filter(|_| !is_own && self.stages_any_inputs());
         let rule = schema.and_then(|it| it.rule_at(&Path::constant(inherit::NODES)));
-        rule.map(|_| self.changed_entries(changes)).unwrap_or_default()
+        rule.map_or_default(|_| self.changed_entries(changes))
     }
 
     /// Adds a write with `--now` to the history of the policies whose nodes it only gives a list.

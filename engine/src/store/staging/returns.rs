@@ -17,7 +17,7 @@ impl Recorder<'_> {
         let (store, mut units) = (&*self.store, BTreeSet::new());
         let mut still_waits = |uid: &&Uid| {
             let both = store.staging.held.get(*uid).zip(store.object(**uid));
-            let mut pending = both.map(|(old, new)| store.units(old, new)).unwrap_or_default();
+            let mut pending = both.map_or_default(|(old, new)| store.units(old, new));
             pending.retain(|it| undone.has_path(&it.0) && !is_context(&it.0));
             // A tombstone repeats the identity of what the undo takes back.
             if let Some(node) = both.filter(|_| !pending.is_empty()).map(|it| store.effective(it.1))

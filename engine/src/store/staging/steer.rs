@@ -41,8 +41,7 @@ impl Store {
         }
         // The earlier version of a policy may hold its nodes, and the present one their steps.
         let stepping = self.step_policies().find(|it| it.name == *name).cloned();
-        let changes =
-            stepping.map(|it| self.pause_steps((index, at), &it, is_paused)).unwrap_or_default();
+        let changes = stepping.map_or_default(|it| self.pause_steps((index, at), &it, is_paused));
         Ok(self.applied_if_changed(index, changes))
     }
 

@@ -130,7 +130,7 @@ fn a_write_needs_a_verb_for_all_that_follows_from_it() {
         ("ops", vec![delete("b2"), put("node", "b2", "a", &[])], "may not create node b2"),
     ] {
         let answer = Fleet { store: fleet.store.clone(), ..fleet }.txn_as(&user(who), ops.clone());
-        let said = answer.err().map(|refusal| refusal.to_string()).unwrap_or_default();
+        let said = answer.err().map_or_default(|refusal| refusal.to_string());
         assert!(said.contains(refusal) && said.is_empty() == refusal.is_empty(), "{ops:?}: {said}");
     }
 }

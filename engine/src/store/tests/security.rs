@@ -105,10 +105,7 @@ impl Fleet {
         let foreseen = self.store.check_enrolment(&asked, Millis::new(self.index + 1));
         let applied = self.secure(Operation::Enrol(asked));
         assert_eq!(applied, foreseen.map_err(Refusal::Denied));
-        applied
-            .err()
-            .map(|why| why.to_string().split(':').next().unwrap().to_owned())
-            .unwrap_or_default()
+        applied.err().map_or_default(|why| why.to_string().split(':').next().unwrap().to_owned())
     }
 
     fn admits(&self, node: &str, number: Option<u8>) -> Result<(), Denial> {

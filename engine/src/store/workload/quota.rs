@@ -65,7 +65,7 @@ impl Line {
     }
 
     fn told(&self, used: usize) -> String {
-        let at = self.provider.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
+        let at = self.provider.as_ref().map_or_default(|it| format!(" at {it}"));
         format!("quota {}: {used} of {} {}s{at}", self.namespace, self.most, self.kind)
     }
 }

@@ -79,7 +79,7 @@ impl Client {
     /// Asks nodes whether the member has their current status. With `is_polled`, it must also rest
     /// on recent polls.
     pub async fn probe(&self, targets: &TargetsQuery, is_polled: bool) -> Result<ProbeView, Error> {
-        let query = node_query(targets).map(|it| format!("&{it}")).unwrap_or_default();
+        let query = node_query(targets).map_or_default(|it| format!("&{it}"));
         self.raw_get(&format!("/v1/probe?polled={is_polled}{query}")).await?.json()
     }
 
@@ -90,7 +90,7 @@ impl Client {
         resource: &str,
         version: Option<u32>,
     ) -> Result<SavedView, Error> {
-        let version = version.map(|it| format!("&version={it}")).unwrap_or_default();
+        let version = version.map_or_default(|it| format!("&version={it}"));
         self.raw_get(&format!("/v1/saved/{}?resource={}{version}", encode(node), encode(resource)))
             .await?
             .json()

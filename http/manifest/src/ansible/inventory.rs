@@ -70,9 +70,7 @@ impl Inventory {
         folders.retain(|it| real(it) != real(playbook_folder));
         folders.push(playbook_folder.to_owned());
         let order = this.arrange()?;
-        let own = |name: &String| {
-            this.groups.get(name).map(|it| it.variables.clone()).unwrap_or_default()
-        };
+        let own = |name: &String| this.groups.get(name).map_or_default(|it| it.variables.clone());
         let mut layers: Vec<_> =
             order.iter().map(|it| (Subject::Group(it.clone()), own(it))).collect();
         for names in [&order[..1], &order[1..]] {

@@ -89,7 +89,7 @@ fn plain(typed: &str) -> Result<Kind, String> {
 /// A map from its keys and values. Merged keys come first, and a later value replaces an earlier.
 fn to_map(items: Vec<Yaml>) -> Yaml {
     let (merges, own): (Vec<_>, Vec<_>) =
-        items.chunks_exact(2).partition(|it| it[0].as_str() == Some("<<"));
+        items.as_chunks::<2>().0.iter().partition(|it| it[0].as_str() == Some("<<"));
     let mut map = Yaml::from(Kind::Map(Vec::new()));
     for source in merges.iter().flat_map(|it| it[1].listed().iter().rev()) {
         let Kind::Map(all) = &source.kind else { continue };
@@ -104,7 +104,7 @@ fn to_map(items: Vec<Yaml>) -> Yaml {
 }
 
 fn tag_name(tag: Option<&Tag>) -> String {
-    tag.map(|it| it.original().clone()).unwrap_or_default()
+    tag.map_or_default(|it| it.original().clone())
 }
 
 impl Loader {

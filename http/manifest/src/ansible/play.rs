@@ -85,7 +85,7 @@ impl Play {
         (file, written): (&Path, &Yaml),
         earlier: &[Self],
     ) -> Result<Self, String> {
-        let pattern = written.get("hosts").map(Yaml::strings).unwrap_or_default().join(",");
+        let pattern = written.get("hosts").map_or_default(Yaml::strings).join(",");
         let hosts = inventory.select(&pattern)?;
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
         let mut name = format!("{:.24}-{:.24}", slug(&stem), slug(&pattern));

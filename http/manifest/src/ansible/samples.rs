@@ -107,7 +107,7 @@ impl Sample {
     pub(super) fn evaluate(&self, value: &Yaml) -> Result<Yaml, String> {
         let result =
             jinja::value(&value.to_data(true), &self.scope()).map_err(|it| it.to_string())?;
-        Ok(result.as_ref().map(Yaml::of_data).unwrap_or_default())
+        Ok(result.as_ref().map_or_default(Yaml::of_data))
     }
 
     pub(super) fn render(&self, template: &str) -> Result<String, String> {

@@ -73,7 +73,7 @@ pub fn generate(text: &str, folder: &Path, kraken: &str) -> Result<Package, Stri
         if let Some(wrong) = list.filter(|it| it.text().is_some() || !it.entries().is_empty()) {
             return Err(wrong.error(format_args!("{sort}s must be a list")));
         }
-        for item in list.map(Tree::items).unwrap_or_default() {
+        for item in list.map_or_default(Tree::items) {
             let url = item.text().unwrap_or_default();
             let last = url.rsplit('/').next().unwrap_or_default();
             let is_upstream =

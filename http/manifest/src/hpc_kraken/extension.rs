@@ -23,7 +23,7 @@ pub fn generate(text: &str, kraken: &str, library: Option<&str>) -> Result<Packa
     )?;
     let mut package =
         Package { name: format!("{}.{message}", camel_case(group)), ..Package::default() };
-    let types = definition.get("custom_types").map(Tree::items).unwrap_or_default().iter();
+    let types = definition.get("custom_types").map_or_default(Tree::items).iter();
     let mut fields = types
         .map(|it| identifier(it.text().unwrap_or_default(), it))
         .collect::<Result<Vec<_>, _>>()?;

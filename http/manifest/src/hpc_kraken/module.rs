@@ -46,7 +46,7 @@ fn manifest(
                 .join("; "),
         )
     };
-    let manifest = sources.map_err(causes)?.pop().map(|it| it.manifest).unwrap_or_default();
+    let manifest = sources.map_err(causes)?.pop().map_or_default(|it| it.manifest);
     // One mutation at a time, so that an error has a line.
     for mutation in &manifest.mutations {
         let alone = Manifest { mutations: vec![mutation.clone()], ..manifest.clone() };
@@ -88,7 +88,7 @@ pub fn generate(text: &str, known: &[Manifest], kraken: &str) -> Result<Package,
         .files
         .push(("Cargo.toml".to_owned(), cargo_toml(&crate_name(&definition, "module")?, kraken)));
     let (mut items, mut arms, mut taken) = (Package::default(), Vec::new(), BTreeSet::new());
-    for (key, mutation) in definition.get("mutations").map(Tree::entries).unwrap_or_default() {
+    for (key, mutation) in definition.get("mutations").map_or_default(Tree::entries) {
         mutation
             .allow_keys(&["mutates", "requires", "excludes", "context", "timeout", "fail_to"])?;
         let name = identifier(&key.text, mutation)?;

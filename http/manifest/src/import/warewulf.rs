@@ -161,7 +161,7 @@ fn translate(mut it: Translation<'_>, has_default_mask: bool) -> Translation<'_>
     }
     (it.image, it.login) =
         (it.take("image name"), ["ipmi/username", "ipmi/password"].map(|name| it.take(name)));
-    let port = it.take("ipmi/port").map(|port| format!(":{}", port.text)).unwrap_or_default();
+    let port = it.take("ipmi/port").map_or_default(|port| format!(":{}", port.text));
     if let Some(bmc) = it.take("ipmi/ipaddr") {
         it.set("/power/address", &format!("{}{port}", bmc.text), &bmc);
     }

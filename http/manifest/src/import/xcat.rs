@@ -181,7 +181,7 @@ fn translate<'a>(mut it: Translation<'a>, networks: &[&Stanza]) -> Translation<'
         }
     }
     if let Some(port) = it.take("serialport") {
-        let speed = it.take("serialspeed").map(|it| format!(",{}", it.text)).unwrap_or_default();
+        let speed = it.take("serialspeed").map_or_default(|it| format!(",{}", it.text));
         it.set("/boot/cmdline", &format!("console=tty0 console=ttyS{}{speed}", port.text), &port);
     }
     if let Some(args) = it.take("addkcmdline") {

@@ -182,9 +182,8 @@ pub fn read_cloud(
     let secret = cloud_secret(&own)?;
     let mut shown = stored("Cloud", resource, at, before.and_then(show_cloud).as_ref());
     shown["spec"]["openstack"]["auth"]["password"]["user"]["password"] = Json::Null;
-    let mut cfg = before
-        .map(|it| it.cfg.filtered(|path| !path.as_str().starts_with("/metrics/")))
-        .unwrap_or_default();
+    let mut cfg =
+        before.map_or_default(|it| it.cfg.filtered(|path| !path.as_str().starts_with("/metrics/")));
     cfg.put("/module", Some(OF_CLUSTERS.into()));
     cfg.put("/secret", Some(secret.as_str().into()));
     cfg.put("/options/url", Some(text(&manager["spec"]["im"]["url"]).into()));

@@ -96,7 +96,7 @@ async fn graph_of_all(call: Call) -> Result<Response, Problem> {
     let draw = move || {
         let node = Name::new(NODE_KIND).ok();
         let kind = node.and_then(|node| store.catalog().kind(&node));
-        json(&kind.map(Drawing::of_kind).unwrap_or_default())
+        json(&kind.map_or_default(Drawing::of_kind))
     };
     Ok(with_revision(offload(draw).await??, revision))
 }

@@ -130,11 +130,7 @@ pub(super) fn add(
         let node = plan.objects[index].object.clone();
         let reported = plan.scene.dsc(node.uid).clone();
         let mut lines = vec![
-            answer
-                .as_ref()
-                .err()
-                .map(|why| format!(" this is an estimate: {why}"))
-                .unwrap_or_default(),
+            answer.as_ref().err().map_or_default(|why| format!(" this is an estimate: {why}")),
         ];
         if let Ok(compared) = &answer {
             plan.correct(index, compared);
@@ -156,7 +152,7 @@ pub(super) fn add(
         });
         if let Some((whole, compared)) = whole.zip(answer.ok()) {
             let order = || resource::order(schema, &whole.cfg, |_| false);
-            let revision = before.object(node.uid).map(|it| it.revision).unwrap_or_default();
+            let revision = before.object(node.uid).map_or_default(|it| it.revision);
             let known = obstacles::Node {
                 cfg: &whole.cfg,
                 compared: &compared,

@@ -50,7 +50,7 @@ async fn drift(mut call: Call) -> Result<Response, Problem> {
         (Scene::new(store, call.shared.api.state.read(Fleet::all_dsc).await?), Asker::of(&call));
     offload(move || {
         let (nodes, schema) = (chosen(&scene.store, &which)?, scene.store.catalog().node_schema());
-        json(&schema.map(|it| report(&scene, it, &nodes, asker)).unwrap_or_default())
+        json(&schema.map_or_default(|it| report(&scene, it, &nodes, asker)))
     })
     .await?
 }

@@ -85,8 +85,7 @@ async fn held_by(member: &Member, call: &Call) -> BTreeSet<String> {
         .api
         .ask_member::<BlobsView>(member, "/v1/blobs")
         .await
-        .map(|held| held.items.into_iter().collect())
-        .unwrap_or_default()
+        .map_or_default(|held| held.items.into_iter().collect())
 }
 
 async fn ours(call: &Call) -> Result<Vec<String>, Problem> {

@@ -209,7 +209,7 @@ async fn get(mut call: Call) -> Result<Response, Problem> {
         }
     };
     let revision = found.revision;
-    let tag = found.objects.first().map(|object| object.revision).unwrap_or_default();
+    let tag = found.objects.first().map_or_default(|object| object.revision);
     let view = found
         .show(&call, (shown, fields), |view| view)
         .await?

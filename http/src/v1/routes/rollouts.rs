@@ -217,7 +217,7 @@ async fn history(mut call: Call) -> Result<Response, Problem> {
     let policy = policy(&call).await?;
     let list = move |facts: Facts<'_>| {
         let (store, now) = (facts.store, overviews(facts).find(|it| it.policy == policy.key.name));
-        let late = now.as_ref().map(|it| it.late_failures(facts, policy.uid)).unwrap_or_default();
+        let late = now.as_ref().map_or_default(|it| it.late_failures(facts, policy.uid));
         let view = |it: &Record| RolloutRecordView {
             revision: it.revision.get(),
             at: kraken_types::time::format(it.at),

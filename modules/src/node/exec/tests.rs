@@ -67,7 +67,7 @@ impl World {
     /// What was last reported; empty is unknown.
     fn seen(&mut self, key: &str) -> String {
         let value = self.exec.seen(&self.node, &format!("/execs/tune/{key}"));
-        value.map(ToString::to_string).unwrap_or_default()
+        value.map_or_default(ToString::to_string)
     }
 
     /// Looks and checks the state that is then seen.
@@ -75,7 +75,7 @@ impl World {
         self.look().await;
         assert_eq!(self.seen("state"), state);
         let wanted = schema_goal(&self.node.cfg);
-        let spec = wanted.get("/execs/tune/spec").map(ToString::to_string).unwrap_or_default();
+        let spec = wanted.get("/execs/tune/spec").map_or_default(ToString::to_string);
         assert_eq!(self.seen("spec"), if state == "DONE" { spec } else { String::new() });
     }
 

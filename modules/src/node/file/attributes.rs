@@ -176,8 +176,8 @@ fn value_of(read: rustix::io::Result<usize>, mut into: Vec<u8>) -> io::Result<Op
 fn with_mode(list: &[u8], mode: u32) -> Vec<u8> {
     let mut list = list.to_vec();
     let entries = list.get_mut(4..).unwrap_or_default();
-    let has_mask = entries.chunks_exact(8).any(|entry| entry[0] == MASK);
-    for entry in entries.chunks_exact_mut(8) {
+    let has_mask = entries.as_chunks::<8>().0.iter().any(|entry| entry[0] == MASK);
+    for entry in entries.as_chunks_mut::<8>().0 {
         let shift = match entry[0] {
             OWNER => 6,
             GROUP if !has_mask => 3,

@@ -178,7 +178,7 @@ impl Keeper {
             let found = snapshot::compare(
                 it.found.as_ref(),
                 it.original.as_ref(),
-                Some(&*revert.identity).filter(|_| !it.is_secret),
+                (!it.is_secret).then_some(&*revert.identity),
             );
             if !found.is_equal() {
                 removed.take_if(|path| it.original.is_some() && *path == it.route.path);

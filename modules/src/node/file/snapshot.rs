@@ -208,10 +208,8 @@ pub(super) fn compare(old: Option<&Item>, new: Option<&Item>, title: Option<&str
         ..Comparison::default()
     };
     let texts = old.map_or(Some(""), Item::text).zip(new.and_then(Item::text));
-    result.diff = title
-        .zip(texts)
-        .map(|(title, (old, new))| unified_diff(title, old, new))
-        .unwrap_or_default();
+    result.diff =
+        title.zip(texts).map_or_default(|(title, (old, new))| unified_diff(title, old, new));
     if let Some((old, new)) = old.zip(new).filter(|(old, new)| old.body.kind() == new.body.kind()) {
         let [old, new] = [old.access, new.access].map(|it| {
             [("mode", format!("{:04o}", it.mode)), ("owner", format!("{}:{}", it.uid, it.gid))]

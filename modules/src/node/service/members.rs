@@ -82,7 +82,7 @@ impl Members {
             return BTreeSet::new();
         }
         let running: Vec<Stat> = processes::running().collect();
-        let grouped = self.group().map(Group::pids).unwrap_or_default();
+        let grouped = self.group().map_or_default(Group::pids);
         let marker = self.marker.as_bytes();
         self.find(&running, |stat| {
             grouped.contains(&stat.pid)

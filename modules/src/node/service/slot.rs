@@ -376,8 +376,8 @@ impl Inner {
             if up.spec == self.desired.digest && up.ready.load(Ordering::Acquire))
             && !self.is_restart_asked()
             && self.held_to.as_ref() == Some(&self.desired.limits);
-        Some(self.desired.whole.as_deref().filter(|_| is_current).unwrap_or(OTHER).into())
-            .filter(|_| matches!(self.state(), "RUN" | "INIT"))
+        matches!(self.state(), "RUN" | "INIT")
+            .then_some(self.desired.whole.as_deref().filter(|_| is_current).unwrap_or(OTHER).into())
     }
 
     fn state(&self) -> &'static str {

@@ -158,7 +158,7 @@ impl Api {
         let mut retries = 0..RETRIES_MAX;
         loop {
             let request = request(path, accept).method(&method).header(CONTENT_TYPE, sent);
-            let request = request.body(body.map(Json::to_string).unwrap_or_default().into());
+            let request = request.body(body.map_or_default(Json::to_string).into());
             let answer = Box::pin(self.client.open(request)).await?;
             let (status, headers) = (answer.head.status, &answer.head.headers);
             let pause = answer.retry_after();

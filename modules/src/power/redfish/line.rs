@@ -108,7 +108,7 @@ impl<'a> Line<'a> {
         body: Option<&Value>,
     ) -> Result<Reply, Failure> {
         let invalid = |error| Failure::Failed(format!("{method} {path}: {error}"));
-        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
+        let body = body.map_or_default(|body| Bytes::from(body.to_string()));
         let mut request = Request::builder()
             .method(method)
             .uri(self.url(path).map_err(invalid)?)

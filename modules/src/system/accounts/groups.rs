@@ -99,7 +99,7 @@ impl Resource for UserGroups {
             return Ok(Saved::new());
         };
         let shadow = table("/etc/gshadow", 4).unwrap_or_default().remove(&group.name);
-        let shadow = shadow.map(|it| format!(":{}:{}", it[2], it[1])).unwrap_or_default();
+        let shadow = shadow.map_or_default(|it| format!(":{}:{}", it[2], it[1]));
         Ok([("state".to_owned(), [&*row[3], &shadow].concat())].into())
     }
 

@@ -46,7 +46,7 @@ pub(super) fn has_block(file: &[u8]) -> bool {
 
 /// The lines with keys of a user's files: those in the block, and the others.
 pub(super) fn key_lines<'a>(files: &[&'a [u8]]) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
-    let mut outside = files.first().map(|it| lines(it)).unwrap_or_default();
+    let mut outside = files.first().map_or_default(|it| lines(it));
     let mut inside: Vec<_> = outside.drain(block(&outside)).collect();
     outside.extend(files.iter().skip(1).flat_map(|it| lines(it)));
     for all in [&mut inside, &mut outside] {
@@ -72,7 +72,7 @@ pub(super) fn without_block(
 fn append(file: &mut Vec<u8>, lines: &[String]) {
     for line in lines {
         file.extend(file.last().filter(|it| **it != b'\n').map(|_| b'\n'));
-        file.extend(line.bytes().chain([b'\n']));
+        file.extend(line.bytes().chain(*b"\n"));
     }
 }
 

@@ -137,7 +137,7 @@ impl Memberships {
         } else if resource::is_leaving(cfg, user.prefix()) {
             return None;
         } else if user.is_present {
-            declared_groups(user, tables[1]).map(|it| &record.declared - &it).unwrap_or_default()
+            declared_groups(user, tables[1]).map_or_default(|it| &record.declared - &it)
         } else if is_declared {
             return None;
         } else {

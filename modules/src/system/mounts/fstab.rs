@@ -52,16 +52,14 @@ pub(super) fn with(table: &[u8], path: &str, mut entry: Option<&Entry>) -> Vec<u
                 let is_below =
                     |it| Path::new(&*String::from_utf8_lossy(&unescaped(it))).starts_with(path);
                 if is_new && !line.trim_ascii().starts_with(b"#") && point.is_some_and(is_below) {
-                    result
-                        .extend(entry.take().map(|it| format(it, &[])).unwrap_or_default().bytes());
+                    result.extend(entry.take().map_or_default(|it| format(it, &[])).bytes());
                 }
                 result.extend(line);
             }
             Some(old) => result.extend(
                 entry
                     .take()
-                    .map(|it| format(it, old.get(4..).unwrap_or_default()))
-                    .unwrap_or_default()
+                    .map_or_default(|it| format(it, old.get(4..).unwrap_or_default()))
                     .bytes(),
             ),
         }

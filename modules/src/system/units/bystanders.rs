@@ -208,7 +208,7 @@ impl Records {
         let file = self.companions_file(desired);
         let before = serde_json::from_str::<Companions>(&config_file::text(&file)?).ok();
         let before = before.filter(|it| it.boot == self.boot && it.unit == id);
-        let earlier = before.as_ref().map(|it| it.names.clone()).unwrap_or_default();
+        let earlier = before.as_ref().map_or_default(|it| it.names.clone());
         match before {
             // They may still be stopping.
             Some(it) if !unit.is_active() => self.stopped(unit, false).add(it.names)?,

@@ -159,8 +159,7 @@ async fn verify_as(unit: &str, text: &str) -> Result<Option<String>> {
 
 /// Says why systemd refuses a unit with its drop-ins, if it does.
 pub(super) async fn refusal(unit: &Unit) -> Option<String> {
-    let id = Some(unit.get("Id"))
-        .filter(|_| matches!(unit.get("LoadState"), "bad-setting" | "error"))?;
+    let id = matches!(unit.get("LoadState"), "bad-setting" | "error").then_some(unit.get("Id"))?;
     let output = Box::pin(analyze(["verify", "--man=no", "--", id])).await.unwrap_or_default();
     let why =
         output.lines().find_map(|it| it.strip_prefix(id).filter(|it| it.ends_with("Refusing.")));

@@ -35,7 +35,7 @@ pub fn uses(source: &str) -> Result<Uses> {
 
 /// The files that a template names literally.
 pub fn files(source: &str) -> Vec<String> {
-    uses(source).map(|it| Vec::from_iter(it.files)).unwrap_or_default()
+    uses(source).map_or_default(|it| Vec::from_iter(it.files))
 }
 
 fn literal(expr: &Expr) -> Option<&str> {

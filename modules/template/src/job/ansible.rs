@@ -274,7 +274,7 @@ impl Scope for Own {
             "groups" if !job.has_nodes => Some(Data::Refused(NEEDS_FILE.to_owned())),
             "groups" => Some(self.tracked(name, "nodes()", || groups(&self.nodes))),
             "hostvars" => Some(self.tracked(name, "nodes()", || self.hostvars())),
-            _ => of_ansible(name, Some(&job.facts).filter(|_| mentions(&job.reads, "facts"))),
+            _ => of_ansible(name, mentions(&job.reads, "facts").then_some(&job.facts)),
         })
     }
 

@@ -45,7 +45,7 @@ fn shown(answer: &Answer) -> String {
     let options = message.opts();
     let kind = format!("{:?}", options.msg_type().unwrap()).to_uppercase();
     let file = message.fname_str().map(|file| file.unwrap().strip_suffix('\0').unwrap());
-    let file = file.map(|file| format!(" {file}")).unwrap_or_default();
+    let file = file.map_or_default(|file| format!(" {file}"));
     let class = match options.get(OptionCode::ClassIdentifier) {
         Some(DhcpOption::ClassIdentifier(class)) => {
             format!(" {}", std::str::from_utf8(class).unwrap())

@@ -174,7 +174,7 @@ pub(in crate::cli) async fn listening(addresses: &[String]) -> Vec<String> {
 
 /// Only a warning, because the new members may already wait at the addresses of the old ones.
 async fn warn_of_old_members(client: &Client, console: &Console, backup: &Verified) {
-    let members = client.cluster().await.map(|it| it.members).unwrap_or_default();
+    let members = client.cluster().await.map_or_default(|it| it.members);
     let mut others = backup.header.voters.clone();
     others.retain(|address| members.iter().all(|it| it.raft != *address));
     let running = listening(&others).await.join(", ");

@@ -219,7 +219,7 @@ impl Resources {
         client: &Client,
     ) -> Result<Self, Failure> {
         let findings = Findings::fetch(node, client).await?;
-        let dsc = node.dsc.as_ref().map(flat).unwrap_or_default();
+        let dsc = node.dsc.as_ref().map_or_default(flat);
         Ok(Self::new(effective, &dsc, &findings))
     }
 

@@ -103,7 +103,7 @@ impl Installation {
         match role {
             Role::Server => findings.extend(self.network_boot()),
             Role::Agent => {
-                let learned = status.and_then(Result::ok).map(|it| it.learned).unwrap_or_default();
+                let learned = status.and_then(Result::ok).map_or_default(|it| it.learned);
                 findings.extend(self.parents(&learned).await);
             }
         }

@@ -146,7 +146,7 @@ impl Source {
                 .hint("name it with --git URL or --sdk FOLDER, or write a program: --lang python")
         })?;
         let rev = self.rev.as_deref().or(Some(env!("KRAKEN_COMMIT")).filter(|it| *it != "unknown"));
-        let rev = rev.map(|rev| format!(", rev = {}", quoted(rev))).unwrap_or_default();
+        let rev = rev.map_or_default(|rev| format!(", rev = {}", quoted(rev)));
         Ok(format!("git = {}{rev}", quoted(git)))
     }
 

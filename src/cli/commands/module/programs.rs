@@ -20,9 +20,8 @@ const DIGITS: usize = 7;
 
 /// What a node runs of a module, unless it has nothing to do with it.
 fn running(node: &ObjectView, module: &str, chosen: &str) -> Option<String> {
-    let of = |state: &Option<Json>| {
-        state.as_ref().map(|it| it["modules"][module].clone()).unwrap_or_default()
-    };
+    let of =
+        |state: &Option<Json>| state.as_ref().map_or_default(|it| it["modules"][module].clone());
     let (asked, seen) = (of(&node.cfg), of(&node.dsc));
     let Some(release) = seen["program"].as_str().filter(|it| *it != NO_RELEASE) else {
         return asked["program"]

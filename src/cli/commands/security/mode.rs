@@ -68,7 +68,7 @@ fn told(status: &SecurityView) -> String {
             "{}: its certificate expires in {}{}",
             member.name,
             age::span(Duration::from_secs(left)),
-            member.http_certificate_seconds_left.map(format_http_certificate).unwrap_or_default()
+            member.http_certificate_seconds_left.map_or_default(format_http_certificate)
         ),
         None if member.answers => format!("{}: it has no certificate", member.name),
         None => format!("{}: it does not answer", member.name),

@@ -74,7 +74,7 @@ impl Args {
             let options = Options {
                 folder: Some(data.join(IDENTITY_FOLDER)),
                 token: TokenSource::Given(token.clone()),
-                labels: existing.map(|it| it.node.labels.clone()).unwrap_or_default(),
+                labels: existing.map_or_default(|it| it.node.labels.clone()),
                 ..Options::new(name.as_str(), Class::Leaf)
             };
             let key = Tls::open(options).context("cannot read this machine's identity")?;

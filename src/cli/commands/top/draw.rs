@@ -149,9 +149,9 @@ fn list(frame: &mut Frame<'_>, state: &mut State, area: Rect, now: SystemTime) {
 
 fn row(node: &ObjectView, has_colour: bool, now: SystemTime) -> Row<'static> {
     let status = node.status.as_ref();
-    let since = status.map(|status| age::since(&status.since, now)).unwrap_or_default();
+    let since = status.map_or_default(|status| age::since(&status.since, now));
     let step = status.and_then(|status| status.step.clone()).unwrap_or_default();
-    let reason = status.map(|status| reason(status).to_owned()).unwrap_or_default();
+    let reason = status.map_or_default(|status| reason(status).to_owned());
     let cell = |text: String| match text.as_str() {
         "" => Cell::new("-"),
         text => Cell::new(printable(text).into_owned()),

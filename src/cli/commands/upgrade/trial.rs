@@ -62,7 +62,7 @@ impl Progress {
 }
 
 pub(super) fn phase(node: &ObjectView) -> &str {
-    node.status.as_ref().map(|it| it.phase.as_str()).unwrap_or_default()
+    node.status.as_ref().map_or_default(|it| it.phase.as_str())
 }
 
 fn require_idle(node: &ObjectView) -> Result<(), String> {
@@ -232,7 +232,7 @@ impl Trials<'_> {
         }
         let why =
             object.status.as_ref().and_then(|it| it.last_error.as_ref().or(it.reason.as_ref()));
-        let why = why.map(|it| format!(" ({})", printable(it))).unwrap_or_default();
+        let why = why.map_or_default(|it| format!(" ({})", printable(it)));
         Err(format!("it was Converged, and is {} with the new binary{why}", phase(&object)))
     }
 }

@@ -47,7 +47,7 @@ pub fn table(figures: &[Figure]) -> String {
     let names = ["NAME", "VALUE", "UNIT", "TARGET", "PEER", "ITS VALUE", "RATIO", "N"];
     let mut rows = vec![names.map(str::to_owned)];
     for figure in figures {
-        let shown = |value: Option<f64>| value.map(number).unwrap_or_default();
+        let shown = |value: Option<f64>| value.map_or_default(number);
         rows.push([
             figure.name().to_owned(),
             number(figure.value()),

@@ -269,7 +269,7 @@ impl Leaf {
 
     /// All that it has seen.
     fn all_seen(&self) -> Vec<(Uid, Vec<Sighting>)> {
-        let mut all = self.files.as_ref().map(|it| it.all_seen()).unwrap_or_default();
+        let mut all = self.files.as_ref().map_or_default(|it| it.all_seen());
         all.extend(self.own.seen.clone());
         self.own.uid.filter(|_| !all.is_empty()).map(|uid| (uid, all)).into_iter().collect()
     }

@@ -80,7 +80,7 @@ impl Worker {
         while !self.state.stop.is_cancelled() {
             let key = key(self.chance.below(self.keys as u64));
             match self.chance.below(10) {
-                0..4 => self.read(&key).await?.map(drop).unwrap_or_default(),
+                0..4 => self.read(&key).await?.map_or_default(drop),
                 4..6 => self.write(&key, None).await?,
                 6 => self.append().await?,
                 _ => {

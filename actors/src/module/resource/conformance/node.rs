@@ -88,7 +88,7 @@ impl Node {
         let mut manifest: Manifest = factory.manifest().clone();
         manifest.discovers.retain(|path| resource::type_name(path) == of.name);
         let catalog = Catalog::build(&[manifest]).map_err(|problems| text(&problems[0]))?;
-        let kind = catalog.kinds().next().map(|it| it.1.clone()).unwrap_or_default();
+        let kind = catalog.kinds().next().map_or_default(|it| it.1.clone());
         for (key, value) in samples.samples.iter().flatten() {
             let path = Path::new(format!("/{}/{}/{key}", of.name, samples.name)).map_err(text)?;
             kind.schema.check_set(&path, value).map_err(|why| format!("{path}: {why}"))?;

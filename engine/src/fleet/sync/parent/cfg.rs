@@ -68,7 +68,7 @@ impl Session {
     /// Whether what was offered is older than what the child holds: it must be offered again as the
     /// parent learns more, also where nothing of the child's has changed.
     pub fn is_behind(&self) -> bool {
-        let floor = self.hello.as_ref().map(|hello| hello.revision).unwrap_or_default();
+        let floor = self.hello.as_ref().map_or_default(|hello| hello.revision);
         self.is_attached() && self.wanted.as_ref().is_some_and(|wanted| wanted.revision < floor)
     }
 
@@ -127,7 +127,7 @@ impl Session {
     }
 
     pub(super) fn push_cfg(&mut self) -> Vec<Effect> {
-        let floor = self.hello.as_ref().map(|hello| hello.revision).unwrap_or_default();
+        let floor = self.hello.as_ref().map_or_default(|hello| hello.revision);
         let due = self.is_attached() && self.acknowledged == self.sequence;
         let wanted = self.wanted.take_if(|wanted| due && wanted.revision >= floor);
         let Some(Wanted { revision, is_all, objects: mut wanted }) = wanted else {

@@ -73,7 +73,7 @@ impl Gate {
             .clone()
             .filter_map(|it| it.1.hold.as_ref())
             .any(|it| matches!(it.on, On::MaxInFlight | On::MinHealthy));
-        let base = policy.position.as_ref().map(|position| position.base).unwrap_or_default();
+        let base = policy.position.as_ref().map_or_default(|position| position.base);
         let ledger = self.rules.ledger();
         let ours = |uid: &Uid| ledger.has_begun(policy.uid, base, *uid);
         // A stage with a failure is not over, unless the policy says how many may fail.

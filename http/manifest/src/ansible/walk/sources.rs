@@ -139,7 +139,7 @@ impl Walk<'_> {
         if choice.name.is_some() || !header.is_empty() {
             // Other tasks may use the same files in another way.
             let stem = context.file.file_stem().unwrap_or_default().to_string_lossy();
-            let name = main.file_name().map(PathBuf::from).unwrap_or_default();
+            let name = main.file_name().map_or_default(PathBuf::from);
             main = main.with_file_name(format!("{stem}-{}", task.written.line)).join(name);
         }
         let mut named = Vec::new();

@@ -80,7 +80,7 @@ pub(super) async fn of_nodes(call: &Call) -> Result<Vec<KeyView>, Problem> {
     let view = |(name, (was_attached, is_copied)): (Name, (bool, bool))| {
         let NodeKey { is_revoked, claimant, .. } =
             security.nodes.get(&name).cloned().unwrap_or_default();
-        let view = security.key_of(&name).map(|(key, of)| active(key, of)).unwrap_or_default();
+        let view = security.key_of(&name).map_or_default(|(key, of)| active(key, of));
         let state = match view.state {
             _ if is_revoked => KeyState::Revoked,
             KeyState::Active if is_copied || claimant.is_some() => KeyState::Duplicate,

@@ -76,7 +76,7 @@ pub(in crate::v1::routes) async fn has_only_root_key(call: &Call, member: &str) 
     if of_this_member(call).members.iter().any(|it| it.has_root_key && it.name != member) {
         return false;
     }
-    let members = with_root_keys(call).await.map(|it| it.members).unwrap_or_default();
+    let members = with_root_keys(call).await.map_or_default(|it| it.members);
     members.len() > 1 && members.iter().all(|it| it.has_root_key == (it.name == member))
 }
 

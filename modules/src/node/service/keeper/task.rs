@@ -42,6 +42,7 @@ impl Keeper {
                 other => probe::connect(other, limit).await,
             }
         };
-        Some(tried.await).filter(|_| !up.gone.is_cancelled())
+        let result = tried.await;
+        (!up.gone.is_cancelled()).then_some(result)
     }
 }

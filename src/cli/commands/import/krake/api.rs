@@ -82,7 +82,7 @@ impl Api {
             self.token.iter().fold(request, |request, it| request.header(AUTHORIZATION, it.trim()));
         let exchange = async {
             let request = request
-                .body(body.map(|it| it.to_string()).unwrap_or_default().into())
+                .body(body.map_or_default(|it| it.to_string()).into())
                 .map_err(|why| why.to_string())?;
             let (head, body) =
                 self.client.send(request).await.map_err(|why| root_cause(&why))?.into_parts();
