@@ -20,7 +20,7 @@ soon machines 4
 nodes=()
 for file in cloud/*.json; do
   # As cloud-init would: the user data has the node's name, its token and its parents.
-  eval "$(jq -r .userData "$file" | grep -m1 '^set -- ')"
+  eval "$(grep -m1 '^set -- ' <(jq -r .userData "$file"))"
   nodes+=("$1")
   (umask 077 && echo "$2" >"$1.token")
   echo "$file" >"$1.machine" && echo active >"$1.state" && echo busy >"$1.jobs"

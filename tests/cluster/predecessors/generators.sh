@@ -34,7 +34,7 @@ switch_module() (
 )
 
 quickstart() {
-  cp -r "$ROOT"/examples/hpc-kraken/* .
+  cp -R "$ROOT"/examples/hpc-kraken/* .
   (cd tester && fails 'kraken.yaml: line *kraken extension generate' kraken app generate --sdk "$ROOT")
   is kraken.yaml ls tester
   (cd extensions/rack && says 'extension "Rack.Position" generated at "."' kraken extension generate --sdk "$ROOT")

@@ -160,7 +160,7 @@ scale_down() {
   soon says 'server 2 is stopped' kraken get machine -o json
   template 1 | kraken kube update "$(kraken get cluster made -o name)" -f -
   waits 'still has pod'
-  kraken set cluster/default/made "$(kraken why -k machine default/made-infra | grep -om1 'skipDrain=\w*')"
+  kraken set cluster/default/made "$(grep -om1 'skipDrain=\w*' <(kraken why -k machine default/made-infra))"
   soon is 1 servers clean
   ./east delete pod first second
 

@@ -16,8 +16,8 @@ imported() {
   boot_leaf 1
   boot_leaf 2
   on n2 apt-get -qq update
-  cp -r "$1" n1/playbook
-  cp -r "$1" n2/playbook
+  cp -R "$1" n1/playbook
+  cp -R "$1" n2/playbook
   on n1 apt-get -qq update
   says 'failed=0' playbook n1
   kraken import ansible "$1/site.yml" --inventory "$1/inventory" --out site

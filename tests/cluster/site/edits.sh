@@ -761,7 +761,7 @@ logins_and_sources() {
   declares 'users: {ops: {password: plain}}'
   soon says 'password must be a hash' kraken why n1
 
-  cp -r n1/srv/apt signed
+  cp -R n1/srv/apt signed
   mkdir -m 700 gnupg
   sign() { gpg --homedir gnupg --batch --quiet "$@"; }
   sign --passphrase '' --quick-generate-key lab ed25519

@@ -551,7 +551,7 @@ restarted_with_stopped_module() {
 }
 
 failed_module() {
-  cp -r "$ROOT/examples/rules" .
+  cp -R "$ROOT/examples/rules" .
   cp "$ROOT/modules/sdk/python/kraken_module.py" rules
   sed -i "s|^module.run()|if not __import__('os').path.exists('$PWD/broken'):\n    module.run()|
     s|^    def observe.*|&\n        if __import__('os').path.exists('$PWD/broken'): __import__('os')._exit(1)\n        if __import__('os').path.exists('$PWD/slow'): __import__('time').sleep(2); __import__('os')._exit(1)\n        while __import__('os').path.exists('$PWD/hang'): open('$PWD/hanging', 'w'); __import__('time').sleep(0.1)|" rules/main.py

@@ -79,7 +79,7 @@ is_configured() {
 
 example() {
   local number invocation
-  cp -r "$checkout/examples/site" site
+  cp -R "$checkout/examples/site" site
   boot_member
   boot_leaf 1
   boot_leaf 2

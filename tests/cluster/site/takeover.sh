@@ -1491,7 +1491,7 @@ conformance() {
   fetched="path: /d, url: '$SERVED/Packages', sha256: '$(checksum m1/srv/apt/Packages)'"
   conforms downloads d "$fetched, mode: '0600', owner: '1:2'" "$fetched, mode: '0755', owner: '3:4'" 'stat -c "%a %u %g %s" /d'
   echo 'Acquire::AllowInsecureRepositories true;' >m1/etc/apt/apt.conf.d/unsigned
-  cp -r m1/srv/apt m1/srv/copy
+  cp -R m1/srv/apt m1/srv/copy
   conforms repositories r "name: r, url: '$SERVED', suites: [./]" "name: r, url: 'file:/srv/copy', suites: [./]" \
     'cat /etc/apt/sources.list.d/r.sources'
   conforms mounts m 'path: /m, device: tmpfs, type: tmpfs, options: "size=1m,noatime"' \
