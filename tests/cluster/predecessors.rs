@@ -151,7 +151,7 @@ async fn what_the_generators_of_hpc_kraken_produce_builds_and_runs() -> Result<(
     }
     let folder = tempfile::tempdir()?;
     let shell = Shell::new(KRAKEN.as_ref(), folder.path())?
-        .with("DEPS", Path::new(KRAKEN).with_file_name("deps"));
+        .with("BUILD", Path::new(KRAKEN).with_file_name("build"));
     steps(&shell, "generators", &["quickstart"]).await?;
     let program = folder.path().join("tester/kraken");
     let cluster =

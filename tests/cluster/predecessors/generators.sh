@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # The generators, on examples/hpc-kraken. packaging/test builds their output with cargo; this links
-# it against the libraries in $DEPS, which takes seconds.
+# it against the libraries below $BUILD, which takes seconds.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/lib.sh"
 
 # compile FOLDER [OPTION..]
 compile() {
-  local library words
-  library=$(find "$DEPS" -name 'libkraken-*.rlib' -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-)
+  local library words folders=("$BUILD"/*/*/out)
+  library=$(find "$BUILD/kraken" -name 'libkraken-*.rlib' -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-)
   mapfile -t words < <(cargo metadata --no-deps --offline --format-version 1 --manifest-path "$1/Cargo.toml" | jq -r '.packages[0] |
     (.targets[0] | .src_path, "--crate-name=\(.name)", "--crate-type=\(.kind[0])"), "--extern=\(.dependencies[].name)"')
-  rustc --edition 2024 -D warnings -L "dependency=$DEPS" -L . --extern "kraken=$library" "${words[@]}" "${@:2}"
+  rustc --edition 2024 -D warnings "${folders[@]/#/-Ldependency=}" -L . --extern "kraken=$library" "${words[@]}" "${@:2}"
 }
 
 # A power module that an operator chooses by the platform of a node.
