@@ -31,7 +31,7 @@ use kraken_engine::{
 use tokio::{
     sync::oneshot,
     task,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -48,6 +48,11 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a command counts as running after a request for it was forwarded. Its caller repeats
 /// that request every two seconds.
 const FORWARDED_RUN_FOR: Duration = Duration::from_secs(4);
+/// How long after its start a member waits for the way to a node. Agents and the other members
+/// take a few seconds to attach.
+const STARTUP_GRACE: Duration = Duration::from_secs(15);
+/// The time between two tries during that wait.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(200);
 /// Why a request is not delivered to a node that would not understand it.
 pub const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
 /// How often a request is forwarded at most.
@@ -72,6 +77,7 @@ struct Inner {
     /// When a request for another node's command last passed through here.
     forwarded_run_at: Mutex<Option<Instant>>,
     upgrader: OnceLock<Upgrader>,
+    started_at: Instant,
 }
 
 /// The connection of a child that takes requests.
@@ -102,6 +108,7 @@ impl Shell {
             jobs,
             forwarded_run_at: Mutex::default(),
             upgrader: OnceLock::new(),
+            started_at: Instant::now(),
         }))
     }
 
@@ -127,6 +134,18 @@ impl Shell {
                 self.forward(&first, ShellCall { to: to.clone(), hops: 0, request }).await
             }
             Ok(Err(_)) | Err(_) => not_connected(),
+        }
+    }
+
+    /// Like [`Self::ask`], but a member that has just started waits until the node is connected.
+    /// A request is repeated only if it has not reached the node.
+    pub async fn ask_when_connected(&self, to: &Name, request: ShellRequest) -> ShellReply {
+        loop {
+            let reply = self.ask(to, request.clone()).await;
+            if reply != not_connected() || self.0.started_at.elapsed() >= STARTUP_GRACE {
+                return reply;
+            }
+            sleep(STARTUP_INTERVAL).await;
         }
     }
 

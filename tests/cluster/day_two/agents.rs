@@ -177,3 +177,20 @@ async fn a_rollout_takes_no_paused_node_as_its_canary() -> Result<()> {
     shell.soon("cat n1.txt", "here").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_member_runs_a_command_once_when_the_agent_is_back() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    cluster.pause("n1")?;
+    cluster.kill9("m1")?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken get nodes -o name", "node/n1").await?;
+    let resume_when_asked = async {
+        shell.soon("kraken audit", "echo ran").await?;
+        cluster.resume("n1")
+    };
+    tokio::try_join!(shell.run("kraken run n1 -- \"echo ran >>$PWD/runs\""), resume_when_asked)?;
+    assert_eq!(shell.run("cat runs").await?, "ran");
+    cluster.pass()
+}

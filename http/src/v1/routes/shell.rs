@@ -190,13 +190,13 @@ impl Run {
         }
     }
 
-    /// Only the question for the result is repeated, never the start.
+    /// Once the start has been sent, only the question for the result is repeated.
     async fn result(&self, node: &Name) -> ShellReply {
         if let Err(why) = still_permitted(&self.call, node).await {
             return ShellReply::Failed(why);
         }
         let (mut reply, mut heard) =
-            (self.shell.ask(node, self.start.clone()).await, Instant::now());
+            (self.shell.ask_when_connected(node, self.start.clone()).await, Instant::now());
         loop {
             if let Err(why) = still_permitted(&self.call, node).await {
                 return ShellReply::Failed(why);
@@ -252,7 +252,7 @@ async fn logs(mut call: Call) -> Result<Response, Problem> {
             let request =
                 ShellRequest::Read { source: source.clone(), cursor: cursor.take(), lines: count };
             let mut part = ContentView::default();
-            let reply = shell.ask(&node, request).await;
+            let reply = shell.ask_when_connected(&node, request).await;
             match still_permitted(&call, &node).await.map_or_else(ShellReply::Failed, |()| reply) {
                 ShellReply::Log(text, next) => (part.content, cursor) = (text, next),
                 other => part.error = Some(failure(other)),
