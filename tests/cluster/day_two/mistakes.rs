@@ -5,7 +5,7 @@ use kraken_testkit::cluster::{Shape, TestCluster};
 
 use crate::KRAKEN;
 
-const COMMANDS: [(&str, &str); 18] = [
+const COMMANDS: [(&str, &str); 19] = [
     ("status", "`kraken cluster status`"),
     ("version", "`kraken --version`"),
     ("exec", "kraken run n1 -- uptime"),
@@ -18,6 +18,7 @@ const COMMANDS: [(&str, &str); 18] = [
     ("run all -- uptime", "kraken run $(kraken get nodes -o name) --"),
     ("why 'n[1-2]'", "name one of them"),
     ("get services", "`kraken describe NODE`"),
+    ("get nodes $(seq -f '%40.0f' 2000 | tr ' 0-9' 'xa-j')", "use a selector, or a node set"),
     ("get all", "one kind at a time"),
     ("set n1 role=web", "use `kraken label`"),
     ("set n1 services/web/state=stopped", "is not one of RUN, STOP (did you mean STOP?)"),
