@@ -31,7 +31,7 @@ use kraken_engine::{
 use tokio::{
     sync::oneshot,
     task,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -48,11 +48,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a command counts as running after a request for it was forwarded. Its caller repeats
 /// that request every two seconds.
 const FORWARDED_RUN_FOR: Duration = Duration::from_secs(4);
-/// How long after its start a member waits for the way to a node. Agents and the other members
+/// How long after its start a member waits for a route to a node. Agents and the other members
 /// take a few seconds to attach.
 const STARTUP_GRACE: Duration = Duration::from_secs(15);
-/// The time between two tries during that wait.
-const STARTUP_INTERVAL: Duration = Duration::from_millis(200);
 /// Why a request is not delivered to a node that would not understand it.
 pub const NEEDS_UPGRADE: &str = "its agent, or a node on the way, needs an upgrade";
 /// How often a request is forwarded at most.
@@ -137,16 +135,10 @@ impl Shell {
         }
     }
 
-    /// Like [`Self::ask`], but a member that has just started waits until the node is connected.
-    /// A request is repeated only if it has not reached the node.
-    pub async fn ask_when_connected(&self, to: &Name, request: ShellRequest) -> ShellReply {
-        loop {
-            let reply = self.ask(to, request.clone()).await;
-            if reply != not_connected() || self.0.started_at.elapsed() >= STARTUP_GRACE {
-                return reply;
-            }
-            sleep(STARTUP_INTERVAL).await;
-        }
+    /// Whether a request has not reached its node, and this member has started so recently that
+    /// the node may still connect.
+    pub fn may_connect_soon(&self, reply: &ShellReply) -> bool {
+        self.0.started_at.elapsed() < STARTUP_GRACE && *reply == not_connected()
     }
 
     /// Answers a parent's request in a task of its own.

@@ -194,3 +194,28 @@ async fn a_restarted_member_runs_a_command_once_when_the_agent_is_back() -> Resu
     assert_eq!(shell.run("cat runs").await?, "ran");
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_waits_for_its_node_does_not_start_once_its_permission_has_ended()
+-> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let owner = cluster.shell()?;
+    owner.run("kraken label n1 team=web").await?;
+    owner.run("kraken role set web --verbs read,update,run --selector team=web").await?;
+    let token = owner.run("kraken token create --for program --name web --role web").await?;
+    let tenant = owner.with("KRAKEN_TOKEN", token);
+    cluster.pause("n1")?;
+    cluster.kill9("m1")?;
+    cluster.start_node("m1")?;
+    owner.soon("kraken get nodes -o name", "node/n1").await?;
+    let relabel_when_asked = async {
+        owner.soon("kraken audit", "echo ran").await?;
+        owner.run("kraken label n1 team=db").await?;
+        cluster.resume("n1")
+    };
+    let run = tenant.fails("kraken run n1 -- \"echo ran >$PWD/runs\"", "permission has ended");
+    tokio::try_join!(run, relabel_when_asked)?;
+    owner.soon("kraken run n1 -- echo back", "back").await?;
+    owner.run("test ! -e runs").await?;
+    cluster.pass()
+}

@@ -64,6 +64,26 @@ pub(super) async fn still_permitted(call: &Call, name: &Name) -> Result<(), Stri
     }
 }
 
+/// Sends a request to a node. A member that has just started tries until the node is connected,
+/// and checks the caller's permission before each try.
+async fn ask_when_connected(
+    call: &Call,
+    shell: &Shell,
+    node: &Name,
+    request: &ShellRequest,
+) -> ShellReply {
+    loop {
+        if let Err(why) = still_permitted(call, node).await {
+            return ShellReply::Failed(why);
+        }
+        let reply = shell.ask(node, request.clone()).await;
+        if !shell.may_connect_soon(&reply) {
+            return reply;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
 /// Opens the response, and records the action before it begins.
 pub(super) async fn begin(call: &Call, action: &str) -> Result<(Shell, Lines, Response), Problem> {
     let api = &call.shared.api;
@@ -192,11 +212,8 @@ impl Run {
 
     /// Once the start has been sent, only the question for the result is repeated.
     async fn result(&self, node: &Name) -> ShellReply {
-        if let Err(why) = still_permitted(&self.call, node).await {
-            return ShellReply::Failed(why);
-        }
-        let (mut reply, mut heard) =
-            (self.shell.ask_when_connected(node, self.start.clone()).await, Instant::now());
+        let mut reply = ask_when_connected(&self.call, &self.shell, node, &self.start).await;
+        let mut heard = Instant::now();
         loop {
             if let Err(why) = still_permitted(&self.call, node).await {
                 return ShellReply::Failed(why);
@@ -252,7 +269,7 @@ async fn logs(mut call: Call) -> Result<Response, Problem> {
             let request =
                 ShellRequest::Read { source: source.clone(), cursor: cursor.take(), lines: count };
             let mut part = ContentView::default();
-            let reply = shell.ask_when_connected(&node, request).await;
+            let reply = ask_when_connected(&call, &shell, &node, &request).await;
             match still_permitted(&call, &node).await.map_or_else(ShellReply::Failed, |()| reply) {
                 ShellReply::Log(text, next) => (part.content, cursor) = (text, next),
                 other => part.error = Some(failure(other)),
