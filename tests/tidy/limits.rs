@@ -74,7 +74,7 @@ const ROWS: &[(&str, &str)] = &[
     ("length of a string, also of a file's content", "STRING_BYTES_MAX"),
     ("items of a list", "value::LIST_ITEMS_MAX"),
     ("names in one node set", "NODESET_NAMES_MAX"),
-    ("address of a request, with the names that it lists", "URI_BYTES_MAX"),
+    ("URL of a request, with the names that it lists", "URI_BYTES_MAX"),
     ("objects in one write", "OPS_MAX"),
     ("objects in one plan", "CHANGE_OPS_MAX"),
     ("body of a write", "limits::BODY_BYTES_MAX"),

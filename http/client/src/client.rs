@@ -60,8 +60,6 @@ use self::{error::Broken, url::Base};
 
 /// Largest answer that is taken, in bytes.
 pub const ANSWER_BYTES_MAX: usize = 512 << 20;
-/// The longest address that hyper sends or accepts, in bytes.
-const URI_BYTES_MAX: usize = 65_534;
 /// The first wait after all servers were tried; it doubles.
 const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 /// The longest wait after all servers were tried.
@@ -428,7 +426,7 @@ impl Client {
 
     /// Sends a request and reads the head of the answer; a problem is read to its end.
     async fn try_open(&self, base: &Base, call: &Call) -> Result<Response<Incoming>, Broken> {
-        let mut request = self.request().method(&call.method).uri(target(base, call)?);
+        let mut request = self.request().method(&call.method).uri(base.checked_join(&call.path)?);
         if let Some(author) = &self.inner.settings.author {
             request = request.header(AUTHOR_HEADER, author);
         }
@@ -449,18 +447,6 @@ impl Client {
         let body = collect(response.into_body()).await?;
         Err(problem(status, &body))
     }
-}
-
-/// The address of a request. Only a list of names makes one too long.
-fn target(base: &Base, call: &Call) -> Result<String, Broken> {
-    let target = base.join(&call.path);
-    if target.len() > URI_BYTES_MAX {
-        return Err(Broken::Unsendable(format!(
-            "its names take more than {URI_BYTES_MAX} bytes; use a selector, or a node set such \
-             as n[1-2000]"
-        )));
-    }
-    Ok(target)
 }
 
 async fn collect(body: Incoming) -> Result<Bytes, Broken> {

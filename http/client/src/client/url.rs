@@ -1,6 +1,9 @@
 //! Where a server is, and how a path to it is written.
 
-use super::Error;
+use super::{Error, error::Broken};
+
+/// The longest URL that hyper sends or accepts, in bytes.
+const URI_BYTES_MAX: usize = 65_534;
 
 /// The address of a server, such as `http://127.0.0.1:3141`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +37,18 @@ impl Base {
 
     pub(super) fn join(&self, path: &str) -> String {
         format!("{}{path}", self.socket().map_or(self.as_str(), |_| "http://localhost"))
+    }
+
+    /// The URL of a path, unless it is too long. Only a list of names makes it so.
+    pub(super) fn checked_join(&self, path: &str) -> Result<String, Broken> {
+        let url = self.join(path);
+        if url.len() > URI_BYTES_MAX {
+            return Err(Broken::Unsendable(format!(
+                "its names take more than {URI_BYTES_MAX} bytes; use a selector, or a node set \
+                 such as n[1-2000]"
+            )));
+        }
+        Ok(url)
     }
 
     /// The path, if it is a Unix socket.
