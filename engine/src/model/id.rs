@@ -282,6 +282,20 @@ impl Epoch {
     pub fn first() -> Self {
         Self::FIRST
     }
+
+    /// The seconds from 2025-01-01 to its start. A later epoch's number is its Unix time.
+    pub fn seconds(self) -> u64 {
+        const ORIGIN_SECONDS: u64 = 1_735_689_600;
+        self.0.saturating_sub(ORIGIN_SECONDS)
+    }
+
+    /// The lowest revision at which it may begin. Epochs that began below feature level 4 have
+    /// far lower revisions.
+    pub fn revision_floor(self) -> Revision {
+        /// More entries than a quorum writes in a second, on average.
+        const REVISIONS_A_SECOND: u64 = 10_000;
+        Revision(self.seconds().saturating_mul(REVISIONS_A_SECOND))
+    }
 }
 
 #[cfg(test)]

@@ -30,11 +30,8 @@ use crate::{
 pub const REVISIONS_BEYOND: u64 = 1_000_000_000;
 /// The same for terms.
 const TERMS_BEYOND: u64 = 1_000_000;
-/// More entries and terms than a quorum uses in a second, on average.
-const REVISIONS_A_SECOND: u64 = 10_000;
+/// More terms than a quorum uses in a second, on average.
 const TERMS_A_SECOND: u64 = 10;
-/// The time from which those seconds count: 2025-01-01, in seconds since the Unix epoch.
-const ORIGIN_SECONDS: u64 = 1_735_689_600;
 
 /// What a new quorum begins with.
 pub(crate) struct Genesis {
@@ -63,9 +60,8 @@ fn epoch_after(before: Epoch) -> Epoch {
     Epoch::new(seconds.max(before.get() + 1))
 }
 
-/// The first revision or term of an epoch, given the last one that is known.
-fn first_of(epoch: Epoch, last: u64, (a_second, beyond): (u64, u64)) -> u64 {
-    let by_time = epoch.get().saturating_sub(ORIGIN_SECONDS).saturating_mul(a_second);
+/// The first revision or term of an epoch, given the one for its time and the last known one.
+fn first_of(by_time: u64, last: u64, beyond: u64) -> u64 {
     if by_time > last { by_time } else { last + beyond }
 }
 
@@ -79,8 +75,8 @@ pub(crate) async fn begin(
     let Genesis { store, index, term, peer } = genesis;
     let (group, member) = (entropy::number(), MemberId::new(1));
     let (epoch, index) = (epoch_after(store.epoch()), index.max(store.revision().get()));
-    let index = first_of(epoch, index, (REVISIONS_A_SECOND, REVISIONS_BEYOND));
-    let term = first_of(epoch, term, (TERMS_A_SECOND, TERMS_BEYOND));
+    let index = first_of(epoch.revision_floor().get(), index, REVISIONS_BEYOND);
+    let term = first_of(epoch.seconds().saturating_mul(TERMS_A_SECOND), term, TERMS_BEYOND);
     let mut store = store.in_epoch(epoch, Revision::new(index));
     store.retire_other_members(&peer.name);
     let begun = Begun { epoch: store.epoch(), revision: store.revision() };
