@@ -130,13 +130,14 @@ async fn apply(options: &FeedOptions, batch: &[Arc<Commit>]) {
 async fn reread(options: &FeedOptions) {
     let all = read(&*options.quorum, Consistency::Stale, |store| {
         let objects = store.objects().map(|it| store.enforced(it)).collect::<Vec<Arc<Object>>>();
-        (store.catalog().clone(), store.revision(), objects)
+        (store.catalog().clone(), store.epoch(), store.revision(), objects)
     });
-    let Ok((catalog, revision, objects)) = all.await else { return };
+    let Ok((catalog, epoch, revision, objects)) = all.await else { return };
     let now: BTreeSet<Uid> = objects.iter().map(|object| object.uid).collect();
     let held = options.state.read(|fleet| fleet.objects().map(|o| o.uid).collect::<Vec<_>>());
     let gone = held.await.unwrap_or_default().into_iter().filter(|uid| !now.contains(uid));
     options.state.set_catalog(catalog).await;
+    options.state.set_epoch(epoch).await;
     options.state.follow(revision, objects, gone.collect()).await;
 }
 

@@ -24,7 +24,7 @@ use kraken_engine::{
     model::{
         dsc::Stamp,
         event::{Event, EventId, EventLog, Happening},
-        id::{Name, Revision, Uid},
+        id::{Epoch, Name, Revision, Uid},
         object::Object,
         path::{Path, Pattern},
     },
@@ -191,6 +191,11 @@ impl StateHandle {
     pub async fn follow(&self, revision: Revision, set: Vec<Arc<Object>>, removed: Vec<Uid>) {
         let update = CfgUpdate { set, gone: removed, reached: Some(revision), ..<_>::default() };
         self.tell(move |state| state.node.update(update, &mut state.stamps)).await;
+    }
+
+    /// Sets the epoch of a member's Cfg.
+    pub async fn set_epoch(&self, epoch: Epoch) {
+        self.tell(move |state| state.node.fleet.set_epoch(epoch)).await;
     }
 
     /// What can be declared and done has changed.

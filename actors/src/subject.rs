@@ -10,14 +10,14 @@ use kraken_engine::{
     },
     model::{
         dsc::Dsc,
-        id::{Name, Uid},
+        id::{Epoch, Name, Uid},
         mutation::Context,
         object::Object,
         path::Path,
         resource,
         schema::Schema,
         value::Value,
-        workload::is_resource_id,
+        workload::{MACHINE, RESTORED, is_resource_id},
     },
     plan::catalog::Catalog,
 };
@@ -33,6 +33,8 @@ pub(crate) struct ObjectSnapshot {
     pub(super) concerns_quorum: bool,
     /// Whether this node looks at what a parent sees of it.
     looks_as_parent: bool,
+    /// The value of [`RESTORED`].
+    restored: Option<Epoch>,
 }
 
 /// Objects as the node knows them at one moment; `None`: gone.
@@ -56,8 +58,9 @@ impl Snapshot {
 
 impl ObjectSnapshot {
     /// An object as an order shows it: one that the quorum's lane has decided for.
-    pub(crate) fn of(object: Arc<Object>, dsc: Dsc) -> Self {
-        Self { object, dsc: Arc::new(dsc), concerns_quorum: true, looks_as_parent: false }
+    pub(crate) fn of(fleet: &Fleet, object: Arc<Object>, dsc: Dsc) -> Self {
+        let (dsc, restored) = (Arc::new(dsc), restored(fleet, &object));
+        Self { object, dsc, concerns_quorum: true, looks_as_parent: false, restored }
     }
 
     /// Reads an object; `None`: gone.
@@ -65,7 +68,8 @@ impl ObjectSnapshot {
         let object = fleet.acted_on(uid)?.clone();
         let concerns_quorum = concerns_quorum(fleet, &object);
         let looks_as_parent = concerns_quorum && looks_as_parent(fleet, &object, members);
-        Some(Self { dsc: fleet.dsc(uid), concerns_quorum, looks_as_parent, object })
+        let (dsc, restored) = (fleet.dsc(uid), restored(fleet, &object));
+        Some(Self { object, dsc, concerns_quorum, looks_as_parent, restored })
     }
 
     /// For whom a node looks at the object.
@@ -124,6 +128,8 @@ impl ObjectSnapshot {
         let dsc = dsc.chain(
             kind.filter(|_| is_own).map_or_default(|it| about_resources(&it.schema, &self.object)),
         );
+        let dsc =
+            dsc.chain(self.restored.map(|it| (Path::constant(RESTORED), Value::count(it.get()))));
         Arc::new(ObjectView {
             uid: self.object.uid,
             key: self.object.key.clone(),
@@ -141,6 +147,13 @@ pub(super) fn looks_as_parent(fleet: &Fleet, object: &Object, members: Option<&S
     let Some(members) = members else { return object.is_reached_via(fleet.me()) };
     let Some(kind) = fleet.catalog().kind(&object.key.kind) else { return false };
     parent_lookers(kind, object, members).contains(fleet.me())
+}
+
+/// The epoch into which a machine was restored; `None` for a newer machine or another kind.
+fn restored(fleet: &Fleet, object: &Object) -> Option<Epoch> {
+    let is_machine = object.key.kind.as_str() == MACHINE
+        && fleet.catalog().kind(&object.key.kind).is_some_and(|it| it.schema.is_workload());
+    (is_machine && fleet.is_restored(object)).then(|| fleet.epoch())
 }
 
 /// The values of [`resource::DISPLACED`], [`resource::REVISION`] and [`resource::REFRESHABLE`].

@@ -39,7 +39,7 @@ use crate::{
         dense::DenseMap,
         dsc::{Dsc, Observed, Sighting, Stamp},
         guards,
-        id::{Name, Revision, Uid},
+        id::{Epoch, Name, Revision, Uid},
         object::Object,
         path::{Path, Pattern},
         time::{Ahead, Millis},
@@ -61,6 +61,8 @@ pub struct Fleet {
     objects: DenseMap<Uid, Arc<Object>>,
     /// Up to which write of Cfg the objects were told.
     revision: Revision,
+    /// The epoch of that Cfg.
+    epoch: Epoch,
     nodes: BTreeMap<Name, Uid>,
     /// The objects that are none of the nodes themselves and that a node hosts, or through which
     /// they are reached, by node.
@@ -112,6 +114,7 @@ impl Fleet {
             catalog,
             objects: DenseMap::default(),
             revision: Revision::default(),
+            epoch: Epoch::FIRST,
             nodes: BTreeMap::new(),
             charges: BTreeMap::new(),
             dsc: BTreeMap::new(),
@@ -247,6 +250,25 @@ impl Fleet {
     /// or later.
     pub fn revision(&self) -> Revision {
         self.revision
+    }
+
+    /// The epoch of the Cfg that the node receives.
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Sets the epoch of the Cfg that the node receives.
+    pub fn set_epoch(&mut self, epoch: Epoch) {
+        self.epoch = epoch;
+    }
+
+    /// Whether an object was created before the latest restore or recovery, which may have lost
+    /// its actual state. Time and revision must agree: a clock may be wrong, and epochs of earlier
+    /// releases stay below their floor.
+    pub fn is_restored(&self, object: &Object) -> bool {
+        !self.epoch.is_first()
+            && object.created.get() / 1_000 <= self.epoch.get()
+            && !object.uid.is_after(self.epoch.revision_floor())
     }
 
     /// An object.

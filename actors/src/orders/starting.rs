@@ -69,7 +69,7 @@ impl Driver {
 /// An order as the module is asked for it.
 fn as_start(order: &Order, ready: Ready, start_by: Millis, fleet: &Fleet) -> Start {
     let Ready { instance, object, dsc } = ready;
-    let snapshot = ObjectSnapshot::of(object, dsc);
+    let snapshot = ObjectSnapshot::of(fleet, object, dsc);
     Start {
         attempt: order.attempt.clone(),
         mutation: instance.mutation.id.clone(),

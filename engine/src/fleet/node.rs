@@ -84,8 +84,6 @@ pub struct Node {
     standing: Option<Standing>,
     /// How often it has attached, as a relay.
     sessions: u64,
-    /// Whether its parent's Cfg comes from a backup or a recovery.
-    is_restored: bool,
 }
 
 impl Node {
@@ -99,7 +97,6 @@ impl Node {
             marks,
             standing: None,
             sessions: 0,
-            is_restored: false,
         }
     }
 

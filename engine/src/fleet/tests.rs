@@ -793,3 +793,27 @@ fn what_is_unknown_is_remembered_as_long_as_there_is_no_cfg() {
     fleet.set_revision(Revision::new(9), NOW);
     assert_eq!(remembered(&fleet), [uid(3)], "2 was removed meanwhile");
 }
+
+#[test]
+fn only_objects_from_before_the_epoch_count_as_restored() {
+    const START: u64 = 1_800_000_000;
+    let later = Epoch::new(START);
+    let floor = later.revision_floor().get();
+    for (epoch, revision, second, is_restored) in [
+        (Epoch::FIRST, 1, 0, false),
+        (later, 1, START - 60, true),
+        (later, floor - 1, START, true),
+        (later, floor + 1, START, false),
+        // The clock was ahead during the restore.
+        (later, floor + 1, START - 60, false),
+        // An earlier release has begun the epoch.
+        (later, 1_000_000_005, START + 1, false),
+    ] {
+        let mut fleet = fleet();
+        fleet.set_epoch(epoch);
+        let uid = Uid::derive(ClusterId::new(1), Revision::new(revision), 0);
+        let object =
+            Object { uid, created: Millis::new(second * 1_000), ..Object::clone(&node(1)) };
+        assert_eq!(fleet.is_restored(&object), is_restored, "{epoch} {revision} {second}");
+    }
+}

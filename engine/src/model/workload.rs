@@ -68,6 +68,8 @@ pub const RESOURCE_ID: &str = "/resourceId";
 pub const RESOURCE_IDS: &str = "/resourceIds";
 /// A short digest of the endpoint and the secret with which a machine was last listed.
 pub const LISTED_WITH: &str = "/listedWith";
+/// In the actual state that a module is given: the epoch, if the machine was created before it.
+pub const RESTORED: &str = "/engine/restored";
 /// The path of a group that names the machines it has replaced and not destroyed.
 pub const RETAINED: &str = "/retained";
 /// The id of a missing resource in whose place another may be created.

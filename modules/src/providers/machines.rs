@@ -396,12 +396,13 @@ impl Backend for Machines {
         // A provider that is away says so itself. Its machines stay as they were seen.
         if object.view().key.kind.as_str() == PROVIDER {
             drop(self.list(object, after).await);
-        } else {
+        } else if self.note_restore(object, &object.view()).await.is_ok() {
             drop(self.find(object, after).await);
         }
     }
 
     async fn mutate(&self, object: &Machine, ask: &Mutate) -> Result<(), MutateError> {
+        self.note_restore(object, &ask.object).await.map_err(MutateError::transient)?;
         self.change(object, ask.mutation.as_str()).await.map_err(MutateError::transient)
     }
 

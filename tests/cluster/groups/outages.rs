@@ -176,3 +176,116 @@ async fn a_duplicate_is_destroyed_only_if_a_late_request_explains_it() -> Result
     })
     .await
 }
+
+/// Restores a backup on an empty member, while listings omit the machines that `hide` prints.
+async fn restore(fleet: &mut Fleet, hide: &str) -> Result<()> {
+    fleet.shell.run("rm -f backup; kraken cluster snapshot save backup").await?;
+    fleet.cluster.kill9("m1")?;
+    fleet.cluster.wipe("m1")?;
+    fleet.shell.run(&format!("{hide} > hidden; rm -df token-*")).await?;
+    fleet.cluster.comes_by("m1", None)?;
+    fleet.cluster.start_node("m1")?;
+    fleet.shell.soon("kraken cluster snapshot restore backup", "restored").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_listings_create_nothing_after_a_restore() -> Result<()> {
+    for (leaves, via) in [(0, ""), (1, "via: n1")] {
+        with(1, leaves, async |fleet, shell| {
+            cloud(fleet, via).await?;
+            fleet.web(THREE).await?;
+            if leaves > 0 {
+                fleet.cluster.kill9("n1")?;
+                shell.run("find . -name '*.history' -delete").await?;
+            }
+            restore(fleet, "ls east").await?;
+            if leaves > 0 {
+                fleet.cluster.start_node("n1")?;
+            }
+            shell.soon("kraken events", "healing is paused: 3 of 3").await?;
+            shell.says(&format!(": > hidden; {WAIT}; {CALLS}"), "3 created, 0 destroyed").await?;
+            assert_eq!(fleet.find("machine", "map(.dsc.resourceIds | length)").await?, "[1,1,1]");
+            // A new machine is not taken for a missing one.
+            shell.run(&format!("kraken set provider/east missingMs=600000; {SET} size=4")).await?;
+            shell.says(&format!("{WAIT}; {CALLS}"), "4 created, 0 destroyed").await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_creation_after_a_restore_does_not_destroy_the_original() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.apply("{kind: machine, name: a, cfg: {provider: east}}").await?;
+        let wait = "kraken wait -k machine default/a";
+        shell.run(wait).await?;
+        let original = shell.run("ls east").await?;
+        let refuse = r#"[ "$2" != create ] || { : > hidden; echo it exists >&2; exit 1; }"#;
+        shell.run(&format!("sed -i '1a {refuse}' cloud")).await?;
+        restore(fleet, "ls east").await?;
+        shell.soon(CALLS, "2 created").await?;
+        shell.says(&format!("{wait}; {CALLS}"), "2 created, 0 destroyed").await?;
+        assert_eq!(shell.run("ls east").await?, original);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_original_that_returns_after_a_restore_is_not_destroyed_as_a_duplicate() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "duplicates: DELETE").await?;
+        fleet.web(THREE).await?;
+        let originals = shell.run("ls east | tee originals").await?;
+        restore(fleet, "ls east | sed -n 1p").await?;
+        shell.soon("ls east | wc -l", "4").await?;
+        shell.run(&format!("{WAIT}; : > hidden")).await?;
+        shell.soon(WHY, "may be the original from before the restore").await?;
+        restore(fleet, "true").await?;
+        shell.soon(WHY, "may be the original from before the restore").await?;
+        shell.run("rm east/$(ls east | grep -vFf originals)").await?;
+        shell.says(&format!("{WAIT}; {CALLS}"), "4 created, 0 destroyed").await?;
+        assert_eq!(shell.run("ls east").await?, originals);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_allow_a_creation_after_the_next_restore() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.apply("{kind: machine, name: a, cfg: {provider: east}}").await?;
+        shell.run("kraken wait -k machine default/a").await?;
+        shell.run(r#"sed -i '1a [ "$2" != create ] || exit 1' cloud"#).await?;
+        restore(fleet, "ls east").await?;
+        shell.soon("kraken get machine -o yaml", "recreate: before-restore-").await?;
+        shell.run("kraken set provider/east missingMs=600000").await?;
+        restore(fleet, "ls east").await?;
+        shell.soon("kraken events", "Look done").await?;
+        shell.soon(PRESENCES, r#"["UNSURE"]"#).await?;
+        let marks = ".[0] | [.dsc.check, .cfg.recreate == .dsc.resourceId]";
+        assert_eq!(fleet.find("machine", marks).await?, r#"["it is no longer listed",false]"#);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_created_in_another_account_after_a_restore() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(&THREE.replace("size: 3", "size: 1")).await?;
+        shell.run("sed -i '1a echo the account is locked >&2; exit 1' cloud").await?;
+        restore(fleet, "true").await?;
+        shell.soon("kraken events | grep Look", "the account is locked").await?;
+        shell
+            .run(&format!(r#"kraken set provider/east "command=[\"{PROVIDER}\", \"$PWD/typo\"]""#))
+            .await?;
+        shell.soon("kraken events", "endpoint or command of its provider has changed").await?;
+        shell.says("echo typo/*", "typo/*").await
+    })
+    .await
+}

@@ -167,8 +167,8 @@ impl Node {
 
     fn attached(&mut self, by: &Uplink, welcome: &Welcome, clock: &mut dyn Clock) -> Action {
         clock.advance_to(welcome.hybrid_ms);
+        self.fleet.set_epoch(welcome.cfg_epoch);
         if by.member().is_none() {
-            self.is_restored = welcome.cfg_epoch > Epoch::FIRST;
             self.fleet.set_cut_off(None);
             self.renew_status(clock);
         }
@@ -193,7 +193,7 @@ impl Node {
     }
 
     fn take_cfg(&mut self, by: &Uplink, mut cfg: CfgUpdate, clock: &mut dyn Clock) {
-        if self.is_restored {
+        if by.member().is_none() && self.fleet.epoch > Epoch::FIRST {
             cfg.set.iter_mut().for_each(|object| self.supersede(object));
         }
         let is_told = !cfg.set.is_empty();

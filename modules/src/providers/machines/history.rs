@@ -16,6 +16,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Stands for the id of a resource whose creation was accepted, and that no listing has shown.
 const UNLISTED: &str = "unlisted-";
+/// Stands for the id that a machine had before a restore, since a backup does not hold it.
+const FORGOTTEN: &str = "before-restore-";
 /// Ids that are remembered of one machine: the first and the latest ones.
 const IDS_MAX: usize = 16;
 
@@ -49,7 +51,9 @@ impl History {
                 stored => stored??,
             };
         let stored = current.as_deref();
-        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str).or(stored);
+        let current = view.dsc.get(RESOURCE_ID).and_then(Value::as_str);
+        // A node that has no file may have reported first after a restore.
+        let current = current.filter(|it| !is_forgotten(it) || stored.is_none()).or(stored);
         let listed_with = view.dsc.get(LISTED_WITH).and_then(|it| it.as_str()?.parse().ok());
         let credentials = listed_with.or(credentials.filter(|_| current == stored));
         let mut history =
@@ -59,6 +63,13 @@ impl History {
             history.add(id);
         }
         Ok(history)
+    }
+
+    /// The history of a machine whose resource a restore has forgotten. The placeholder names the
+    /// epoch, so that a `recreate` from the backup does not match it.
+    pub(super) fn forgotten(epoch: &Value, credentials: Option<u16>) -> Self {
+        let id = format!("{FORGOTTEN}{epoch}");
+        Self { current: Some(id.clone()), ids: vec![id], credentials }
     }
 
     pub(super) fn save(&self, file: &Path) -> io::Result<()> {
@@ -73,6 +84,16 @@ impl History {
     /// The position of a resource in the order of service.
     pub(super) fn rank(&self, id: &str) -> Option<usize> {
         self.ids.iter().position(|known| known == id)
+    }
+
+    /// Whether the machine has had a resource whose id is unknown. Any listed one may be that.
+    pub(super) fn lacks_original(&self) -> bool {
+        self.ids.iter().any(|it| is_forgotten(it))
+    }
+
+    /// Whether a resource may have served, and so may hold data.
+    pub(super) fn may_have_served(&self, id: &str) -> bool {
+        self.rank(id).is_some() || self.lacks_original()
     }
 
     pub(super) fn add(&mut self, id: &str) {
@@ -103,10 +124,15 @@ impl History {
         self.current.as_ref().is_some_and(|it| it.starts_with(UNLISTED))
     }
 
+    /// The id of the current resource, unless it is unknown.
+    pub(super) fn current_id(&self) -> Option<&str> {
+        self.current.as_deref().filter(|it| is_real(it))
+    }
+
     /// The ids of the resource that should exist, and of the one that was created last.
     pub(super) fn latest(&self) -> Vec<String> {
         let mut ids: Vec<String> = self.current.iter().chain(self.ids.last()).cloned().collect();
-        ids.retain(|it| !it.starts_with(UNLISTED));
+        ids.retain(|it| is_real(it));
         ids.dedup();
         ids
     }
@@ -131,6 +157,16 @@ impl History {
             (LISTED_WITH, self.credentials.map(|it| it.to_string().into())),
         ]
     }
+}
+
+/// Whether an id stands for one that a restore has forgotten.
+pub(super) fn is_forgotten(id: &str) -> bool {
+    id.starts_with(FORGOTTEN)
+}
+
+/// Whether an id is the provider's, and no placeholder.
+fn is_real(id: &str) -> bool {
+    !is_forgotten(id) && !id.starts_with(UNLISTED)
 }
 
 #[cfg(test)]

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use kraken_actors::module::ObjectView;
-use kraken_engine::model::workload::{ADOPTS, PRESENCE, RECREATE, called, provider::Properties};
+use kraken_engine::model::workload::{
+    ADOPTS, PRESENCE, RECREATE, RESTORED, called, provider::Properties,
+};
 use tokio::time::Instant;
 
 use super::{
     Machine, Machines,
-    history::History,
+    history::{History, is_forgotten},
     session::{Access, Listing, Session},
 };
 use crate::providers::{Failure, Resource};
@@ -77,8 +79,13 @@ pub(super) fn check_listed(machine: &Machine) -> Result<(), Failure> {
 pub(super) fn check_creation(machine: &Machine, access: &Access) -> Result<(), Failure> {
     check_listed(machine)?;
     awaited(machine).map_or(Ok(()), |id| {
+        let missing = if is_forgotten(&id) {
+            "no resource with its tag has been listed since the restore".to_owned()
+        } else {
+            format!("{id} is no longer listed")
+        };
         Err(Failure::Refused(format!(
-            "{id} is no longer listed; it is created again after {} s, unless healing is paused, \
+            "{missing}; it is created again after {} s, unless healing is paused, \
              as when most machines of its group or provider are missing; to override: \
              kraken set machine/{} recreate={id}",
             access.missing.as_secs(),
@@ -112,6 +119,26 @@ impl Machines {
             }
             Failure::Refused(why)
         })
+    }
+
+    /// Begins the history of a machine that has none since a restore. It does so before the first
+    /// listing, so that a later change of the provider's credentials is noticed.
+    pub(super) async fn note_restore(
+        &self,
+        machine: &Machine,
+        view: &ObjectView,
+    ) -> Result<(), Failure> {
+        let Some(epoch) = view.dsc.get(RESTORED) else { return Ok(()) };
+        let provider = self.provider(machine);
+        let is_new = || self.history(machine).map(|it| it.ids.is_empty());
+        if !Properties::of(Some(&provider.access.module)).is_bound_to_host && is_new()? {
+            let history = History::forgotten(epoch, provider.credentials().await);
+            // A listing may have shown the resource meanwhile.
+            if is_new()? {
+                self.record(machine, &history);
+            }
+        }
+        Ok(())
     }
 
     /// Asks the provider for the latest resources of a machine, if a listing omits them. Its
@@ -166,6 +193,13 @@ impl Machines {
         let is_hidden = is_foreign && history.current.as_ref().is_some_and(is_awaited);
         let absence = Absence::extend(state.absence.take().filter(|_| !is_hidden), listing.begun);
         if let Some(Resource { id, .. }) = resources.first() {
+            // The only resource of a machine that has requested none is its original.
+            let is_original = resources.len() == 1 && !is_in_doubt;
+            if let Some(placeholder) =
+                history.current.take_if(|it| is_original && is_forgotten(it) && is_awaited(it))
+            {
+                history.ids.retain(|it| *it != placeholder);
+            }
             history.serve(id);
             history.credentials = listing.credentials;
         } else if let Some(id) = &history.current {

@@ -68,26 +68,33 @@ impl Machines {
             ("ABSENT", Err(why)) => Err(why),
             // What a refusal has left is not what was asked for. But the cause of the refusal
             // may be an earlier resource that is listed again.
-            (_, Err(why @ Failure::Refused(_))) => {
-                self.destroy(machine, provider, |id| history.rank(id).is_none()).await.and(Err(why))
-            }
+            (_, Err(why @ Failure::Refused(_))) => self
+                .destroy(machine, provider, |id| !history.may_have_served(id))
+                .await
+                .and(Err(why)),
             _ => Ok(()),
         }
     }
 
-    /// Destroys duplicates that a late request explains. Any other may hold data, as a clone or
-    /// an original that a restore has forgotten does, and needs `duplicates: DELETE`.
+    /// Destroys duplicates that a late request explains. Any other may hold data, as a clone does,
+    /// and needs `duplicates: DELETE`. None is destroyed if it is unknown which is the original.
     pub(super) async fn trim(&self, machine: &Machine, provider: &Session) -> Result<(), Failure> {
         let view = machine.view();
-        let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE");
+        let lacks_original = self.history(machine)?.lacks_original();
+        let deletes_all = view.cfg_text("/access/duplicates") == Some("DELETE") && !lacks_original;
         self.destroy(machine, provider, |id| {
             let history = machine.state.history.borrow();
-            let is_blank = machine.state.has_late_request.get() && history.rank(id).is_none();
+            let is_blank = machine.state.has_late_request.get() && !history.may_have_served(id);
             history.current.as_deref() != Some(id) && (deletes_all || is_blank)
         })
         .await?;
         machine.state.has_late_request.set(false);
         match &self.find(machine, machine.since).await?.resources[..] {
+            [first, second, ..] if lacks_original => Err(Failure::Refused(format!(
+                "{} is in use, and its duplicate {} may be the original from before the restore; \
+                 destroy one at the provider",
+                first.id, second.id
+            ))),
             [first, second, ..] => Err(Failure::Refused(format!(
                 "{} is in use, and its duplicate {} may hold data too; destroy one at the \
                  provider, or run kraken set provider/{} duplicates=DELETE",
@@ -107,16 +114,14 @@ impl Machines {
         provider: &Session,
     ) -> Result<(), Failure> {
         let (view, after) = (machine.view(), Instant::now());
-        let id = self.history(machine)?.current.filter(|_| !provider.can_get());
-        let Some(id) = id.filter(|_| !machine.state.history.borrow().is_unlisted()) else {
-            return Ok(());
-        };
+        let history = self.history(machine)?;
+        let Some(id) = history.current_id().filter(|_| !provider.can_get()) else { return Ok(()) };
         if !self.find(machine, after).await?.resources.is_empty()
-            || provider.list(after).await?.by_id.contains_key(&id)
+            || provider.list(after).await?.by_id.contains_key(id)
         {
             return Ok(());
         }
-        match provider.change(Change::Destroy, &view, &id).await {
+        match provider.change(Change::Destroy, &view, id).await {
             Err(Failure::Refused(why)) => {
                 tracing::info!(id, why, "a machine that is not listed cannot be destroyed");
                 Ok(())
