@@ -12,6 +12,8 @@ use crate::{
 };
 
 const BOOK: &str = "docs/";
+/// Decision records are for contributors, and are no part of the book.
+const DECISIONS: &str = "docs/adr/";
 const SUMMARY: &str = "docs/SUMMARY.md";
 
 /// Pages that the table of contents lacks, has twice, or has though they are not there.
@@ -42,7 +44,7 @@ fn ways_out(page: &File) -> Vec<Finding> {
     for (target, line) in links(page) {
         let file = target.split('#').next().unwrap_or_default();
         let is_out = !file.is_empty() && !file.contains(':');
-        if is_out && !joined(folder, file).starts_with(BOOK) {
+        if is_out && !is_in_book(&joined(folder, file)) {
             let advice = format!("{target} is not in the book; name the file without a link");
             findings.push(Finding::new(&page.path, line, advice));
         }
@@ -88,8 +90,12 @@ fn anchors(text: &str) -> Vec<String> {
     anchors
 }
 
+fn is_in_book(path: &str) -> bool {
+    path.starts_with(BOOK) && !path.starts_with(DECISIONS)
+}
+
 fn is_page(file: &File) -> bool {
-    file.has_extension("md") && file.path.starts_with(BOOK) && file.path != SUMMARY
+    file.has_extension("md") && is_in_book(&file.path) && file.path != SUMMARY
 }
 
 #[test]
@@ -162,6 +168,7 @@ fn page_that_is_not_listed_or_not_there_is_found() {
 fn way_out_and_dead_anchor_are_found() {
     let out = page("docs/adr/x.md", "[a](../y.md) [b](../../README.md#c) [d](https://e) [f](#g)\n");
     assert_eq!(ways_out(&out).len(), 1);
+    assert_eq!(ways_out(&page("docs/x.md", "[a](adr/y.md)\n")).len(), 1);
     let pages = [
         page("docs/x.md", "# The `x`, again\n\n```\n# no\n```\n## Two\n## Two\n"),
         page(
