@@ -75,8 +75,8 @@ pub(super) struct Group {
 pub(super) struct Memory {
     /// Since when its metric asks for fewer, and the most that it has asked for since.
     below: Option<(Millis, usize)>,
-    /// Since when each of its orphans is known.
-    orphans: BTreeMap<String, Millis>,
+    /// Its orphans, by resource id.
+    orphans: BTreeMap<String, surplus::Orphan>,
     /// The digest of the last template with which a replica was healthy.
     proven: Option<Value>,
     pause: Option<Pause>,

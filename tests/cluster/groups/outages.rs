@@ -180,6 +180,11 @@ async fn a_duplicate_is_destroyed_only_if_a_late_request_explains_it() -> Result
 /// Restores a backup on an empty member, while listings omit the machines that `hide` prints.
 async fn restore(fleet: &mut Fleet, hide: &str) -> Result<()> {
     fleet.shell.run("rm -f backup; kraken cluster snapshot save backup").await?;
+    restore_saved(fleet, hide).await
+}
+
+/// The same with a backup that is already saved.
+async fn restore_saved(fleet: &mut Fleet, hide: &str) -> Result<()> {
     fleet.cluster.kill9("m1")?;
     fleet.cluster.wipe("m1")?;
     fleet.shell.run(&format!("{hide} > hidden; rm -df token-*")).await?;
@@ -288,4 +293,32 @@ async fn nothing_is_created_in_another_account_after_a_restore() -> Result<()> {
         shell.says("echo typo/*", "typo/*").await
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_that_a_restore_has_orphaned_stay_until_an_operator_decides() -> Result<()> {
+    for orphans in ["ADOPT", "DELETE"] {
+        with(1, 0, async |fleet, shell| {
+            cloud(fleet, "").await?;
+            fleet.web(&format!("{THREE}, orphans: {orphans}")).await?;
+            shell.run("kraken cluster snapshot save backup; ls east > originals").await?;
+            shell.run(&format!("{SET} size=4; {WAIT}")).await?;
+            restore_saved(fleet, "true").await?;
+            let later = shell.run("basename $(ls east | grep -vFf originals) .json").await?;
+            let adopt = format!("kraken adopt default/web --resource {later}");
+            shell.soon(WHY, &adopt).await?;
+            // It would have been adopted or destroyed after a second or two.
+            shell.run("sleep 5").await?;
+            // Other orphans are still handled.
+            shell.run(&format!(
+                r#"{SET} orphans=DELETE; jq '.id = "stray" | .tag += "0"' east/{later}.json > new
+                mv new east/stray.json"#
+            )).await?;
+            shell.soon("test ! -e east/stray.json", "").await?;
+            shell.says(&format!("{adopt}; {WAIT}; {WHY}"), "4 of 4 healthy").await?;
+            shell.says(CALLS, "4 created, 1 destroyed").await
+        })
+        .await?;
+    }
+    Ok(())
 }

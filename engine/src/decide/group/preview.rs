@@ -122,7 +122,8 @@ impl Group {
         deleted.sort_by(|one, other| one.key.cmp(&other.key));
         lines.extend(deleted.into_iter().flat_map(|it| deletion(world, it)));
         if self.object.cfg.text("/orphans") == Some("DELETE") && !self.spec.suspends("retire") {
-            lines.extend(memory.orphans.keys().map(|id| format!("deletes the orphan {id}")));
+            let destroyed = memory.orphans.iter().filter(|(_, it)| !it.is_kept);
+            lines.extend(destroyed.map(|(id, _)| format!("deletes the orphan {id}")));
         }
         lines
     }

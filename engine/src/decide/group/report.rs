@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Group, Health, Member, Memory, Round, Scope, placing::PINNED};
+use super::{Group, Health, Member, Memory, Round, Scope, placing::PINNED, surplus::Orphan};
 use crate::{
     model::{
         id::Uid,
@@ -148,7 +148,7 @@ impl<'a> Round<'a> {
     pub(super) fn report(
         &self,
         sized: Option<String>,
-        orphans: &BTreeMap<String, Millis>,
+        orphans: &BTreeMap<String, Orphan>,
     ) -> Report {
         let (object, spec) = (&self.group.object, &self.group.spec);
         let Counts { well, outdated, leaving, worst, steady_at } = self.counts();
@@ -190,8 +190,15 @@ impl<'a> Round<'a> {
             1 => format!("1 orphan: {first}"),
             count => format!("{count} orphans, such as {first}"),
         });
+        let kept = orphans.iter().find(|(_, it)| it.is_kept).map(|(id, _)| {
+            format!(
+                "orphans from before the restore are kept; destroy each at the provider, or run: \
+                 kraken adopt {} --resource {id}",
+                called(&object.key)
+            )
+        });
         let mut said: Vec<String> =
-            [Some(head), rolled, worst.map(|it| self.about(it)), sized, strays]
+            [Some(head), rolled, worst.map(|it| self.about(it)), sized, strays, kept]
                 .into_iter()
                 .flatten()
                 .collect();

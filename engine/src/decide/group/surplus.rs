@@ -3,12 +3,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Health, Member, Round, health::node_of};
-use crate::model::{
-    batch,
-    object::OnDelete,
-    time::Millis,
-    workload::{ADOPTS, Action, Cause, MACHINE, kinds::listing_lag_ms, site_of},
+use crate::{
+    model::{
+        batch,
+        id::Uid,
+        object::OnDelete,
+        time::Millis,
+        workload::{ADOPTS, Action, Cause, MACHINE, kinds::listing_lag_ms, site_of},
+    },
+    store::Store,
 };
+
+/// A resource that has the tag of a group and no object.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Orphan {
+    /// When the leader first saw it.
+    since: Millis,
+    /// A restore may have lost its object. It may be in use, so it is not destroyed. Nor is it
+    /// adopted, because the group would then destroy another machine as surplus.
+    pub(super) is_kept: bool,
+}
+
+/// Whether an object was created before the latest restore or recovery. Revisions do not show that
+/// in an epoch that an earlier release has begun.
+fn predates_restore(store: &Store, uid: Uid) -> bool {
+    let floor = store.epoch().revision_floor();
+    store.revision() >= floor && !uid.is_after(floor)
+}
 
 impl Round<'_> {
     /// Deletes replicas without batch jobs first. Among those: the unhealthy, then the outdated,
@@ -60,7 +81,8 @@ impl Round<'_> {
         }
     }
 
-    pub(super) fn take_orphans(&mut self, known: &mut BTreeMap<String, Millis>) {
+    /// Records the orphans, and adopts or destroys them if the group says so.
+    pub(super) fn take_orphans(&mut self, known: &mut BTreeMap<String, Orphan>) {
         let (group, store) = (&self.group.object, self.scope.world.store);
         let template = self.group.template.as_ref().filter(|it| it.kind.as_str() == MACHINE);
         let Some(provider) = template.and_then(|it| store.find(&site_of(MACHINE, &it.cfg)?)) else {
@@ -73,13 +95,19 @@ impl Round<'_> {
         };
         let strays = self.scope.sites.tagged(&provider.key, &group.key).iter().filter(is_stray);
         *known = strays
-            .map(|(_, id)| (id.clone(), known.get(id).copied().unwrap_or(self.now)))
+            .map(|(uid, id)| {
+                let since = known.get(id).map_or(self.now, |it| it.since);
+                let is_kept = uid.is_some_and(|it| predates_restore(store, it));
+                (id.clone(), Orphan { since, is_kept })
+            })
             .collect();
         // A listing may be older than the removal of an object.
         let patience = listing_lag_ms(&provider.cfg);
         for (id, _) in known
             .iter()
-            .filter(|(_, since)| since.after_ms(patience) <= self.scope.world.now.steady)
+            .filter(|(_, it)| {
+                !it.is_kept && it.since.after_ms(patience) <= self.scope.world.now.steady
+            })
             .collect::<Vec<_>>()
         {
             let (action, does) = match group.cfg.text("/orphans") {
