@@ -1,6 +1,7 @@
 //! `kraken logs`.
 
 use kraken_client::Client;
+use kraken_engine::model::shell::LOG_CHUNK_BYTES_MAX;
 
 use crate::{
     cli::{complete, selection::NodeLabels},
@@ -39,11 +40,12 @@ impl Args {
                 return Err(Failure::failed(error).within(&node));
             }
             console.print(guarded(&part.content, false))?;
+            // Only the last part of a log is shorter than the limit.
+            if !self.follow && part.content.len() < LOG_CHUNK_BYTES_MAX {
+                return Ok(());
+            }
         }
-        if self.follow {
-            Err(Failure::failed("the member has closed the connection"))
-        } else {
-            Ok(())
-        }
+        Err(Failure::failed("the member has closed the connection")
+            .hint("it may have stopped, or your roles may have changed; run the command again"))
     }
 }

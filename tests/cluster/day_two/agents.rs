@@ -219,3 +219,20 @@ async fn a_command_that_waits_for_its_node_does_not_start_once_its_permission_ha
     owner.run("test ! -e runs").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logs_fails_if_the_member_stops_before_the_log_has_come() -> Result<()> {
+    let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let shell = cluster.shell()?;
+    cluster.pause("n1")?;
+    cluster.kill9("m1")?;
+    cluster.start_node("m1")?;
+    shell.soon("kraken get nodes -o name", "node/n1").await?;
+    let stop_when_asked = async {
+        shell.soon("kraken audit", "read the log of web").await?;
+        cluster.terminate("m1", kraken_testkit::PATIENCE).await
+    };
+    tokio::try_join!(shell.fails("kraken logs n1 web", "closed the connection"), stop_when_asked)?;
+    cluster.resume("n1")?;
+    cluster.pass()
+}
