@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 use kraken_engine::model::{manifest::NODE_KIND, nodeset, resource::RENDERED};
 use kraken_types::view::ObjectView;
 
-use super::fleet::is_attached;
+use super::fleet::{is_attached, reference};
 use crate::terminal::{age, output::quoted};
 
 /// Phases that end by an act of somebody, not by themselves.
@@ -149,9 +149,11 @@ fn slower(slowest: Option<Slowest>, node: &ObjectView) -> Option<Slowest> {
     slowest.into_iter().chain(this).min()
 }
 
-/// What keeps a node, in a word, and what can be done about it.
+/// Why an object has not converged, in a word, and the command to run next.
 fn advice(node: &ObjectView) -> (&'static str, String) {
     let name = &node.name;
+    let why =
+        |name: &str| ("waiting", format!("what it waits for, and who must act: kraken why {name}"));
     let phase = node.status.as_ref().map(|status| status.phase.as_str());
     match (phase, &node.frozen) {
         (Some("Frozen"), Some(frozen)) => {
@@ -162,6 +164,8 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
             };
             ("frozen", format!("to let it continue: kraken thaw {}", quoted(which)))
         }
+        // The other commands take only nodes.
+        _ if node.kind != NODE_KIND => why(&reference(node)),
         (Some("Quarantined"), _) => {
             ("quarantined", format!("after you fix the cause: kraken retry {name}"))
         }
@@ -176,7 +180,7 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
             "unattached",
             format!("start its agent; check whether it is attached: kraken get nodes {name}"),
         ),
-        _ => ("waiting", format!("what it waits for, and who must act: kraken why {name}")),
+        _ => why(name),
     }
 }
 

@@ -373,3 +373,17 @@ async fn a_machine_is_destroyed_only_when_its_node_is_drained_and_thawed() -> Re
     fleet.shell.run(&format!("bash {script} {sync}")).await?;
     fleet.cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_names_a_command_that_takes_the_group() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        let template = "{kind: task, cfg: {command: no-such-program}}";
+        fleet
+            .apply(&format!("{{kind: group, name: web, cfg: {{size: 1, template: {template}}}}}"))
+            .await?;
+        let why = "kraken why group/default/web";
+        shell.fails("kraken wait -k group default/web --timeout 2s", why).await?;
+        shell.soon(why, "no-such-program").await
+    })
+    .await
+}
