@@ -322,3 +322,29 @@ async fn machines_that_a_restore_has_orphaned_stay_until_an_operator_decides() -
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_that_opens_late_after_a_restore_still_identifies_the_account() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        shell.run("printf first | kraken secret set account").await?;
+        shell.run("kraken ca recovery-key > key").await?;
+        cloud(fleet, "secret: account").await?;
+        fleet.web(&THREE.replace("size: 3", "size: 1")).await?;
+        let listed_with = fleet.find("machine", ".[0].dsc.listedWith").await?;
+        shell.run("sed -i '1a [ $KRAKEN_SECRET != first ] || exit 1' cloud").await?;
+        restore(fleet, "ls east").await?;
+        shell.soon("kraken events", "Look failed").await?;
+        shell.run("kraken ca recover < key").await?;
+        let recorded = "find . -name '*.history' -exec cat {} +";
+        shell.soon(recorded, &format!(r#""listedWith":{listed_with}"#)).await?;
+        shell.run("printf second | kraken secret set account").await?;
+        // A running member would use the previous secret for another minute.
+        fleet.cluster.kill9("m1")?;
+        fleet.cluster.start_node("m1")?;
+        shell
+            .soon("kraken events", "secret, endpoint or command of its provider has changed")
+            .await?;
+        shell.says(CALLS, "1 created").await
+    })
+    .await
+}

@@ -86,6 +86,11 @@ impl History {
         self.ids.iter().position(|known| known == id)
     }
 
+    /// Whether neither a resource nor the credentials for one are known.
+    pub(super) fn is_blank(&self) -> bool {
+        self.credentials.is_none() && self.ids.iter().all(|it| is_forgotten(it))
+    }
+
     /// Whether the machine has had a resource whose id is unknown. Any listed one may be that.
     pub(super) fn lacks_original(&self) -> bool {
         self.ids.iter().any(|it| is_forgotten(it))

@@ -122,7 +122,8 @@ impl Machines {
     }
 
     /// Begins the history of a machine that has none since a restore. It does so before the first
-    /// listing, so that a later change of the provider's credentials is noticed.
+    /// listing, so that a later change of the provider's credentials is noticed. Those are added
+    /// later if the secret cannot be opened yet.
     pub(super) async fn note_restore(
         &self,
         machine: &Machine,
@@ -130,13 +131,18 @@ impl Machines {
     ) -> Result<(), Failure> {
         let Some(epoch) = view.dsc.get(RESTORED) else { return Ok(()) };
         let provider = self.provider(machine);
-        let is_new = || self.history(machine).map(|it| it.ids.is_empty());
-        if !Properties::of(Some(&provider.access.module)).is_bound_to_host && is_new()? {
-            let history = History::forgotten(epoch, provider.credentials().await);
-            // A listing may have shown the resource meanwhile.
-            if is_new()? {
-                self.record(machine, &history);
-            }
+        if Properties::of(Some(&provider.access.module)).is_bound_to_host
+            || !self.history(machine)?.is_blank()
+        {
+            return Ok(());
+        }
+        let credentials = provider.credentials().await;
+        // A listing may have shown the resource meanwhile.
+        let known = self.history(machine)?;
+        if known.ids.is_empty() {
+            self.record(machine, &History::forgotten(epoch, credentials));
+        } else if known.is_blank() {
+            self.record(machine, &History { credentials, ..known });
         }
         Ok(())
     }
