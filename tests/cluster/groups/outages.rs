@@ -309,6 +309,12 @@ async fn machines_that_a_restore_has_orphaned_stay_until_an_operator_decides() -
             shell.soon(WHY, &adopt).await?;
             // It would have been adopted or destroyed after a second or two.
             shell.run("sleep 5").await?;
+            // This is the tag of a machine from a cluster whose clock was years ahead.
+            let ahead = r#"sub("-8...-(?<rest>.{17})$"; "-8fff-\(.rest)")"#;
+            shell.run(&format!(
+                r#"jq '.id = "ahead" | .tag |= {ahead}' east/{later}.json > new; mv new east/ahead.json"#
+            )).await?;
+            shell.soon(WHY, "2 orphans").await?;
             // Other orphans are still handled.
             shell.run(&format!(
                 r#"{SET} orphans=DELETE; jq '.id = "stray" | .tag += "0"' east/{later}.json > new

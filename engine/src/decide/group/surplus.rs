@@ -25,10 +25,11 @@ pub(super) struct Orphan {
 }
 
 /// Whether an object was created before the latest restore or recovery. Revisions do not show that
-/// in an epoch that an earlier release has begun.
+/// in an epoch that an earlier release has begun. If the clock was behind during the restore, the
+/// object may be of a revision that the store has not reached.
 fn predates_restore(store: &Store, uid: Uid) -> bool {
     let floor = store.epoch().revision_floor();
-    store.revision() >= floor && !uid.is_after(floor)
+    store.revision() >= floor && !uid.is_after(floor) || uid.is_after(store.revision())
 }
 
 impl Round<'_> {
