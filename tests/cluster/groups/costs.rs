@@ -343,3 +343,22 @@ async fn the_rollback_of_an_adoption_destroys_no_older_machine() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_group_adopts_nothing_while_a_window_sets_its_size() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell.run(r#"echo '{"id": "old"}' > new; mv new east/old.json"#).await?;
+        let adopt = "kraken adopt default/web --resource old";
+        let window =
+            |window| format!(r#"{SET} "schedule/day/window={window}" schedule/day/size=1"#);
+        shell.run(&format!("{}; {WAIT}", window("daily 00:00-24:00 UTC"))).await?;
+        shell.soon(WHY, "sized by the window day").await?;
+        shell.fails(adopt, "would destroy a machine as surplus").await?;
+        shell.run(&window("$(LC_ALL=C date -ud +3days +%a) 01:00-02:00 UTC")).await?;
+        shell.soon(WHY, "no window is open").await?;
+        shell.says(&format!("{adopt}; {WAIT}; {COUNT}"), "<2>").await
+    })
+    .await
+}
