@@ -311,9 +311,12 @@ async fn machines_that_a_restore_has_orphaned_stay_until_an_operator_decides() -
             shell.run("sleep 5").await?;
             // This is the tag of a machine from a cluster whose clock was years ahead.
             let ahead = r#"sub("-8...-(?<rest>.{17})$"; "-8fff-\(.rest)")"#;
-            shell.run(&format!(
-                r#"jq '.id = "ahead" | .tag |= {ahead}' east/{later}.json > new; mv new east/ahead.json"#
-            )).await?;
+            shell
+                .run(&format!(
+                    r#"jq '.id = "ahead" | .tag |= {ahead}' east/{later}.json > new
+                mv new east/ahead.json"#
+                ))
+                .await?;
             shell.soon(WHY, "2 orphans").await?;
             // Other orphans are still handled.
             shell.run(&format!(
