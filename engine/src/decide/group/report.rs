@@ -145,6 +145,22 @@ impl<'a> Round<'a> {
         notes
     }
 
+    /// The number of orphans, and what to do with those that are kept.
+    fn orphan_notes(&self, orphans: &BTreeMap<String, Orphan>) -> Vec<String> {
+        let count = orphans.keys().next().map(|first| match orphans.len() {
+            1 => format!("1 orphan: {first}"),
+            count => format!("{count} orphans, such as {first}"),
+        });
+        let kept = orphans.iter().find(|(_, it)| it.is_kept).map(|(id, _)| {
+            format!(
+                "orphans from before the restore are kept; destroy each at the provider, or run: \
+                 kraken adopt {} --resource {id}",
+                called(&self.group.object.key)
+            )
+        });
+        count.into_iter().chain(kept).collect()
+    }
+
     pub(super) fn report(
         &self,
         sized: Option<String>,
@@ -186,22 +202,11 @@ impl<'a> Round<'a> {
         };
         let rolled = (outdated > 0 && !spec.is_application)
             .then(|| format!("{} of {} updated", self.live.len() - outdated, self.target));
-        let strays = orphans.keys().next().map(|first| match orphans.len() {
-            1 => format!("1 orphan: {first}"),
-            count => format!("{count} orphans, such as {first}"),
-        });
-        let kept = orphans.iter().find(|(_, it)| it.is_kept).map(|(id, _)| {
-            format!(
-                "orphans from before the restore are kept; destroy each at the provider, or run: \
-                 kraken adopt {} --resource {id}",
-                called(&object.key)
-            )
-        });
-        let mut said: Vec<String> =
-            [Some(head), rolled, worst.map(|it| self.about(it)), sized, strays, kept]
-                .into_iter()
-                .flatten()
-                .collect();
+        let mut said: Vec<String> = [Some(head), rolled, worst.map(|it| self.about(it)), sized]
+            .into_iter()
+            .flatten()
+            .collect();
+        said.extend(self.orphan_notes(orphans));
         said.extend(self.notes(is_at_rest));
         let wake = if is_at_rest {
             self.series_end().map_or(Millis::NEVER, |end| end.max(self.now.after_ms(AGAIN_MS)))
