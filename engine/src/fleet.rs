@@ -5,6 +5,7 @@
 //! from which uplinks take what they have to send.
 
 mod authority;
+mod epoch;
 mod evaluated;
 pub mod handover;
 mod hosts;
@@ -63,6 +64,8 @@ pub struct Fleet {
     revision: Revision,
     /// The epoch of that Cfg.
     epoch: Epoch,
+    /// Where that epoch began, on a leaf: it does not follow the revision.
+    epoch_start: Option<Revision>,
     nodes: BTreeMap<Name, Uid>,
     /// The objects that are none of the nodes themselves and that a node hosts, or through which
     /// they are reached, by node.
@@ -115,6 +118,7 @@ impl Fleet {
             objects: DenseMap::default(),
             revision: Revision::default(),
             epoch: Epoch::FIRST,
+            epoch_start: None,
             nodes: BTreeMap::new(),
             charges: BTreeMap::new(),
             dsc: BTreeMap::new(),
@@ -250,25 +254,6 @@ impl Fleet {
     /// or later.
     pub fn revision(&self) -> Revision {
         self.revision
-    }
-
-    /// The epoch of the Cfg that the node receives.
-    pub fn epoch(&self) -> Epoch {
-        self.epoch
-    }
-
-    /// Sets the epoch of the Cfg that the node receives.
-    pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.epoch = epoch;
-    }
-
-    /// Whether an object was created before the latest restore or recovery, which may have lost
-    /// its actual state. Time and revision must agree: a clock may be wrong, and epochs of earlier
-    /// releases stay below their floor.
-    pub fn is_restored(&self, object: &Object) -> bool {
-        !self.epoch.is_first()
-            && object.created.get() / 1_000 <= self.epoch.get()
-            && !object.uid.is_after(self.epoch.revision_floor())
     }
 
     /// An object.

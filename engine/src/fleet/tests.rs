@@ -799,18 +799,25 @@ fn only_objects_from_before_the_epoch_count_as_restored() {
     const START: u64 = 1_800_000_000;
     let later = Epoch::new(START);
     let floor = later.revision_floor().get();
-    for (epoch, revision, second, is_restored) in [
-        (Epoch::FIRST, 1, 0, false),
-        (later, 1, START - 60, true),
-        (later, floor - 1, START, true),
-        (later, floor + 1, START, false),
+    let (above, beyond) = (floor + 50_000, floor + 50_000 + Epoch::GAP);
+    for (epoch, reached, revision, second, is_restored) in [
+        (Epoch::FIRST, Epoch::GAP, 1, 0, false),
+        (later, 0, 1, START - 60, true),
+        (later, floor, floor - 1, START, true),
+        (later, floor + 1, floor + 1, START, false),
         // The clock was ahead during the restore.
-        (later, floor + 1, START - 60, false),
+        (later, floor + 1, floor + 1, START - 60, false),
+        // It was behind, and then even behind the start of the epoch before.
+        (later, floor, 1, START + 60, true),
+        (later, beyond + 1, above, START + 60, true),
+        (later, beyond + 1, beyond + 1, START + 60, false),
         // An earlier release has begun the epoch.
-        (later, 1_000_000_005, START + 1, false),
+        (later, Epoch::GAP + 5, 4, START + 1, true),
+        (later, Epoch::GAP + 5, Epoch::GAP + 5, START + 1, false),
     ] {
         let mut fleet = fleet();
         fleet.set_epoch(epoch);
+        fleet.set_revision(Revision::new(reached), NOW);
         let uid = Uid::derive(ClusterId::new(1), Revision::new(revision), 0);
         let object =
             Object { uid, created: Millis::new(second * 1_000), ..Object::clone(&node(1)) };

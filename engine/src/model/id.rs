@@ -271,6 +271,8 @@ ordinal!(
 impl Epoch {
     /// That of a quorum as it is founded.
     pub const FIRST: Self = Self(1);
+    /// The revisions that an epoch skips if it does not begin at its floor.
+    pub const GAP: u64 = 1_000_000_000;
 
     /// Whether it is the first, which is not written: what was stored before there were epochs is
     /// of it.
@@ -295,6 +297,15 @@ impl Epoch {
         /// More entries than a quorum writes in a second, on average.
         const REVISIONS_A_SECOND: u64 = 10_000;
         Revision(self.seconds().saturating_mul(REVISIONS_A_SECOND))
+    }
+
+    /// A revision between those of earlier epochs and its own, given one that it has reached.
+    /// It began at its floor, or after a gap: if the clock was behind, or below feature level 4.
+    /// Once it has used half a gap of revisions, its own oldest ones count as earlier too.
+    pub(crate) fn start(self, reached: Revision) -> Option<Revision> {
+        let floor = Some(self.revision_floor()).filter(|it| *it <= reached);
+        let in_gap = reached.0.checked_sub(Self::GAP / 2).map(Revision);
+        floor.max(in_gap).filter(|_| !self.is_first())
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// How far the first revision of an epoch lies beyond the last known one, if the clock is behind.
-pub const REVISIONS_BEYOND: u64 = 1_000_000_000;
+pub const REVISIONS_BEYOND: u64 = Epoch::GAP;
 /// The same for terms.
 const TERMS_BEYOND: u64 = 1_000_000;
 /// More terms than a quorum uses in a second, on average.

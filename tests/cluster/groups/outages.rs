@@ -193,26 +193,50 @@ async fn restore_saved(fleet: &mut Fleet, hide: &str) -> Result<()> {
     fleet.shell.soon("kraken cluster snapshot restore backup", "restored").await
 }
 
+/// Restores while listings are empty, and the leaf, if there is one, has lost its records.
+async fn restore_without_histories(fleet: &mut Fleet, leaves: usize) -> Result<()> {
+    if leaves == 0 {
+        return restore(fleet, "ls east").await;
+    }
+    fleet.cluster.kill9("n1")?;
+    fleet.shell.run("find . -name '*.history' -delete").await?;
+    restore(fleet, "ls east").await?;
+    fleet.cluster.start_node("n1").map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_listings_create_nothing_after_a_restore() -> Result<()> {
     for (leaves, via) in [(0, ""), (1, "via: n1")] {
         with(1, leaves, async |fleet, shell| {
             cloud(fleet, via).await?;
             fleet.web(THREE).await?;
-            if leaves > 0 {
-                fleet.cluster.kill9("n1")?;
-                shell.run("find . -name '*.history' -delete").await?;
-            }
-            restore(fleet, "ls east").await?;
-            if leaves > 0 {
-                fleet.cluster.start_node("n1")?;
-            }
+            restore_without_histories(fleet, leaves).await?;
             shell.soon("kraken events", "healing is paused: 3 of 3").await?;
             shell.says(&format!(": > hidden; {WAIT}; {CALLS}"), "3 created, 0 destroyed").await?;
             assert_eq!(fleet.find("machine", "map(.dsc.resourceIds | length)").await?, "[1,1,1]");
             // A new machine is not taken for a missing one.
             shell.run(&format!("kraken set provider/east missingMs=600000; {SET} size=4")).await?;
             shell.says(&format!("{WAIT}; {CALLS}"), "4 created, 0 destroyed").await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_listings_create_nothing_after_a_restore_with_a_slow_clock() -> Result<()> {
+    if !needs("libfaketime", kraken_testkit::clock::library().is_some())? {
+        return Ok(());
+    }
+    // A member refuses the reports of a node that is 10 s ahead of it.
+    for (leaves, via, seconds) in [(1, "via: n1", -8), (0, "", -20 * 365 * 86_400)] {
+        with(1, leaves, async |fleet, shell| {
+            cloud(fleet, via).await?;
+            fleet.web(THREE).await?;
+            fleet.cluster.set_clock("m1", seconds)?;
+            restore_without_histories(fleet, leaves).await?;
+            shell.soon("kraken events", "healing is paused: 3 of 3").await?;
+            shell.says(&format!(": > hidden; {WAIT}; {CALLS}"), "3 created, 0 destroyed").await
         })
         .await?;
     }

@@ -24,12 +24,11 @@ pub(super) struct Orphan {
     pub(super) is_kept: bool,
 }
 
-/// Whether an object was created before the latest restore or recovery. Revisions do not show that
-/// in an epoch that an earlier release has begun. If the clock was behind during the restore, the
-/// object may be of a revision that the store has not reached.
+/// Whether an object was created before the latest restore or recovery. If the clock was behind
+/// during the restore, the object may be of a revision that the store has not reached.
 fn predates_restore(store: &Store, uid: Uid) -> bool {
-    let floor = store.epoch().revision_floor();
-    store.revision() >= floor && !uid.is_after(floor) || uid.is_after(store.revision())
+    let start = store.epoch().start(store.revision());
+    start.is_some_and(|it| !uid.is_after(it)) || uid.is_after(store.revision())
 }
 
 impl Round<'_> {

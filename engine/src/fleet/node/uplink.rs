@@ -129,6 +129,7 @@ impl Node {
         match effect {
             Effect::Attached(welcome) => return Some(self.attached(by, &welcome, clock)),
             Effect::Advance(ms) => clock.advance_to(ms),
+            Effect::EpochStart(revision) => self.fleet.epoch_start = Some(revision),
             Effect::Reborn => {
                 let touched = self.fleet.restamp(&clock.stamp());
                 self.said(touched);

@@ -99,6 +99,8 @@ pub enum Effect {
     /// A relay holds all Cfg up to this revision that it is to hold, once the effects before this
     /// are carried out.
     Reached(Revision),
+    /// On a leaf: the Cfg is of an epoch that began at this revision.
+    EpochStart(Revision),
     /// What can be declared and done is now this.
     Declare(Arc<Catalog>),
     /// What is declared could not be taken over, for this reason: what was declared before stands.

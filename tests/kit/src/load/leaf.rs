@@ -337,6 +337,7 @@ impl Owner for Leaf {
                 | Effect::Undeclared(_)
                 | Effect::Synced(_)
                 | Effect::Reached(_)
+                | Effect::EpochStart(_)
                 | Effect::Admitted(_)
                 | Effect::Gone
                 | Effect::Taken(_)

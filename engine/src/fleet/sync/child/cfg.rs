@@ -69,6 +69,8 @@ impl Child {
                 effects.push(Effect::Synced(delta.whole_of));
             }
             effects.push(Effect::Reached(delta.revision));
+        } else {
+            effects.extend(self.cfg_epoch.start(delta.revision).map(Effect::EpochStart));
         }
         effects.push(Effect::Send(Frame::CfgAck { seq: delta.seq }));
         effects

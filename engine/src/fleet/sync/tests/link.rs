@@ -376,6 +376,7 @@ impl World {
                 child::Effect::Declare(catalog) => self.leaf.set_catalog(catalog),
                 child::Effect::Undeclared(why) | child::Effect::Taken(why) => panic!("{why}"),
                 child::Effect::Gone => panic!("it is always there"),
+                child::Effect::EpochStart(_) => panic!("nothing is restored"),
                 child::Effect::Defer(_) => panic!("nobody is busy"),
                 child::Effect::Admitted(_)
                 | child::Effect::Synced(_)
