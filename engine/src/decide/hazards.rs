@@ -14,10 +14,10 @@ use crate::{
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, CLUSTER, GROUP, MACHINE, PASS, PRESENCE, PROVIDER,
-            RETAINED, called,
+            REPLACES_LABEL, RETAINED, called,
         },
     },
-    store::{Change, Store},
+    store::{Change, Store, workload::spec::Spec},
 };
 
 /// The settings that say which machine a node's power driver switches.
@@ -36,9 +36,13 @@ fn edits_retained(op: &Op) -> bool {
     set.get(RETAINED).is_some() || unset.iter().any(|it| it.as_str() == RETAINED)
 }
 
+fn adopts(op: &Op) -> bool {
+    matches!(op, Op::Put { cfg, .. } if cfg.get(ADOPTS).is_some())
+}
+
 /// Whether only the result of an operation shows its hazards.
 fn needs_dry_run(op: &Op) -> bool {
-    sets_address(op) || edits_retained(op)
+    sets_address(op) || edits_retained(op) || adopts(op)
 }
 
 /// The object whose labels an operation replaces or removes, if they can protect machines.
@@ -124,6 +128,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
+        .or_else(|| changes.iter().find_map(|it| crowding_adoption(facts, after, it)))
         .or_else(|| shared_outlet([store, after], &changes))
 }
 
@@ -211,11 +216,13 @@ fn abandoned_jobs(facts: Facts<'_>, op: &Op) -> Option<String> {
     ))
 }
 
+fn is_retained(group: &Object, machine: &Object) -> bool {
+    group.cfg.texts(RETAINED).any(|name| name == machine.key.name.as_str())
+}
+
 /// A machine that is no longer retained exceeds the size of its group, which destroys the
 /// unhealthy and outdated ones first.
 fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
-    let is_retained =
-        |by: &Object, it: &Object| by.cfg.texts(RETAINED).any(|name| name == it.key.name.as_str());
     let machine = after.owned_by(new.uid).find(|it| {
         is_retained(old, it) && !is_retained(new, it) && !it.deleting && !it.is_protected()
     })?;
@@ -225,6 +232,33 @@ fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
          `kraken label machine/{name} protect=true`, and otherwise `kraken delete -k machine {name}`",
         new.key
     ))
+}
+
+/// While a window or a metric sets the size of a group, a larger `size` makes no room for an
+/// adopted machine, so the group would destroy another one.
+fn crowding_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option<String> {
+    let machine = change.object();
+    let is_adopted = change.before().is_none() && machine.cfg.get(ADOPTS).is_some();
+    let group = after.object(machine.owner.filter(|_| is_adopted)?)?;
+    let spec = Spec::read(group).ok()?;
+    let mut windows = spec.schedule.iter().flat_map(|(_, windows, _)| windows);
+    let is_held = !spec.schedule.is_empty() && spec.suspends("scale");
+    let ignores_size = spec.track.is_some() || is_held || windows.any(|it| it.is_open(facts.now));
+    let is_replica = |it: &&Arc<Object>| !it.deleting && !is_retained(group, it);
+    let replaced = |it: &Object| after.object(it.label(REPLACES_LABEL)?.parse().ok()?);
+    // A replica and its successor count as one.
+    let replicas = after.owned_by(group.uid).filter(is_replica);
+    let count = replicas.filter(|it| replaced(it).is_none_or(|old| !is_replica(&old))).count();
+    let target = group.cfg.count("/target").and_then(|it| it.try_into().ok()).unwrap_or(0);
+    (ignores_size && count > target).then(|| {
+        format!(
+            "schedule or track sets the size of {key}, so it would destroy a machine to make \
+             room; first remove them: `kraken set group/{name} size={size} schedule- track-`",
+            key = group.key,
+            name = called(&group.key),
+            size = count - 1
+        )
+    })
 }
 
 /// A rollback restores the size of a group but does not release an adopted machine, so the group

@@ -70,8 +70,6 @@ pub const RESOURCE_IDS: &str = "/resourceIds";
 pub const LISTED_WITH: &str = "/listedWith";
 /// In the actual state that a module is given: the epoch, if the machine was created before it.
 pub const RESTORED: &str = "/engine/restored";
-/// Part of the reason of a group that has windows, while its `size` applies.
-pub const NO_WINDOW_OPEN: &str = "no window is open";
 /// The path of a group that names the machines it has replaced and not destroyed.
 pub const RETAINED: &str = "/retained";
 /// The id of a missing resource in whose place another may be created.

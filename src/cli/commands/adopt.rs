@@ -3,8 +3,8 @@
 use anyhow::Context as _;
 use kraken_client::Client;
 use kraken_engine::model::id::Name;
-use kraken_engine::model::workload::{GROUP, MACHINE, NO_WINDOW_OPEN};
-use kraken_types::view::{ObjectView, plan::DryRun};
+use kraken_engine::model::workload::{GROUP, MACHINE};
+use kraken_types::view::plan::DryRun;
 use serde_json::{Value as Json, json};
 
 use super::set::report;
@@ -35,23 +35,6 @@ pub(crate) struct Args {
 pub(super) async fn plan(client: &Client, txn: &Json) -> Result<DryRun, Failure> {
     let answer = client.raw_post("/v1/txn?dryRun=plan", txn).await?;
     Ok(serde_json::from_slice(&answer.body).context("cannot read the plan")?)
-}
-
-/// Refuses a full group that a window or a metric sizes: a larger `size` makes no room in it.
-fn check_room(group: &ObjectView) -> Result<(), Failure> {
-    let json = json!(group);
-    let (cfg, reason) = (&json["cfg"], json["status"]["reason"].as_str().unwrap_or_default());
-    let follows_size = cfg["track"]["metric"].is_null()
-        && (cfg["schedule"].is_null() || reason.contains(NO_WINDOW_OPEN));
-    let counts = json["dsc"]["counts"]["all"].as_u64().zip(cfg["target"].as_u64());
-    if follows_size || counts.is_some_and(|(all, target)| all < target) {
-        return Ok(());
-    }
-    let group = fleet::reference(group);
-    Err(Failure::failed(format!(
-        "a window or a metric sets the size of {group}, so it would destroy a machine as surplus"
-    ))
-    .hint("set size to its current size and unset schedule and track, in one write; then adopt"))
 }
 
 impl Args {
@@ -99,7 +82,6 @@ impl Args {
             )));
         }
         plan(client, &txn).await?;
-        check_room(&group)?;
         console.print(format!(
             "{} is tagged and becomes the machine {name}; the size becomes {size}",
             self.resource

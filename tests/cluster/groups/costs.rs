@@ -355,9 +355,26 @@ async fn a_full_group_adopts_nothing_while_a_window_sets_its_size() -> Result<()
             |window| format!(r#"{SET} "schedule/day/window={window}" schedule/day/size=1"#);
         shell.run(&format!("{}; {WAIT}", window("daily 00:00-24:00 UTC"))).await?;
         shell.soon(WHY, "sized by the window day").await?;
-        shell.fails(adopt, "would destroy a machine as surplus").await?;
+        shell.fails(adopt, "would destroy a machine to make room").await?;
         shell.run(&window("$(LC_ALL=C date -ud +3days +%a) 01:00-02:00 UTC")).await?;
         shell.soon(WHY, "no window is open").await?;
+        shell.says(&format!("{adopt}; {WAIT}; {COUNT}"), "<2>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_tracks_a_metric_adopts_only_after_the_suggested_command() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(&format!("{ONE}, track: {{metric: load, perMember: 1}}")).await?;
+        shell.run(r#"echo '{"id": "old"}' > new; mv new east/old.json"#).await?;
+        let txn = r#"{"ops": [{"op": "put", "kind": "machine", "namespace": "default",
+            "name": "old", "owner": "group/default/web", "cfg": {"adopts": "old"}}]}"#;
+        let post = format!("curl -s --json '{txn}' $HTTP/v1/txn");
+        shell.says(&post, "would destroy a machine to make room").await?;
+        let adopt = "kraken adopt default/web --resource old";
+        shell.run(&format!("{adopt} 2> refusal || eval $(cut -sd'`' -f2 refusal)")).await?;
         shell.says(&format!("{adopt}; {WAIT}; {COUNT}"), "<2>").await
     })
     .await

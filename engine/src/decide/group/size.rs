@@ -3,10 +3,7 @@
 use super::Group;
 use crate::{
     decide::scheduler::{Metric, Places},
-    model::{
-        time::{Millis, Moment},
-        workload::NO_WINDOW_OPEN,
-    },
+    model::time::{Millis, Moment},
 };
 
 /// How long a metric must ask for fewer before the group shrinks, in milliseconds.
@@ -33,7 +30,7 @@ pub(super) fn target(
     let (size, why) = match (open.max_by_key(|(_, _, size)| size), &spec.track) {
         _ if spec.suspends("scale") => (held, "suspend: scale is set".to_owned()),
         (Some((name, _, size)), _) => (*size, format!("sized by the window {name}")),
-        (None, None) => (spec.size, NO_WINDOW_OPEN.to_owned()),
+        (None, None) => (spec.size, "no window is open".to_owned()),
         (None, Some((metric, each))) => {
             match places.metric(object.key.namespace.as_ref(), metric).and_then(Metric::sum) {
                 None => (held, format!("the metric {metric} is unknown, so the size stays")),
