@@ -166,6 +166,7 @@ impl Node {
         state.set_looks(looks(&options.factories)).await;
         evaluator::start(&options.data, state.clone(), stop.clone()).await;
         let (upstream, calls) = upstream(&options, &state);
+        let upstream = upstream.with_state(state.clone());
         let reaches = options.factories.iter().map(|factory| factory.reach().clone()).collect();
         let (host, ends, reported) = start_host(&options, &state, &upstream).await?;
         let quorum = match &options.role {

@@ -17,7 +17,7 @@ use kraken_engine::{
         resource,
         schema::Schema,
         value::Value,
-        workload::{MACHINE, RESTORED, is_resource_id},
+        workload::{MACHINE, RESTORED, SOLO, TASK, is_resource_id},
     },
     plan::catalog::Catalog,
 };
@@ -130,6 +130,10 @@ impl ObjectSnapshot {
         );
         let dsc =
             dsc.chain(self.restored.map(|it| (Path::constant(RESTORED), Value::count(it.get()))));
+        let is_task = kind.is_some_and(|it| it.schema.is_workload())
+            && [TASK, SOLO].contains(&self.object.key.kind.as_str());
+        let revision = Value::count(self.object.revision.get());
+        let dsc = dsc.chain(is_task.then(|| (Path::constant(resource::REVISION), revision)));
         Arc::new(ObjectView {
             uid: self.object.uid,
             key: self.object.key.clone(),

@@ -11,7 +11,7 @@ use kraken_engine::{
         blob::BlobRef,
         command::{Outcome, Proposal, Refusal},
         event::{EventKind, Happening},
-        id::Name,
+        id::{Name, Revision},
         reach::{Call, Reach, ReachError, Request, Response},
         security::By,
     },
@@ -46,7 +46,11 @@ type Serve = dyn Fn(Call) -> BoxFuture<'static, Answer> + Send + Sync;
 
 /// Where the calls of a node go. The default answers none.
 #[derive(Clone, Default)]
-pub struct Upstream(Option<(Name, Arc<Serve>)>);
+pub struct Upstream {
+    calls: Option<(Name, Arc<Serve>)>,
+    /// The node's own state, which answers while the quorum cannot be reached.
+    state: Option<StateHandle>,
+}
 
 impl fmt::Debug for Upstream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -68,7 +72,7 @@ impl Upstream {
     where
         F: Future<Output = Answer> + Send + 'static,
     {
-        Self(Some((node, Arc::new(move |call| serve(call).boxed()))))
+        Self { calls: Some((node, Arc::new(move |call| serve(call).boxed()))), state: None }
     }
 
     /// Of a leaf or a relay.
@@ -84,24 +88,37 @@ impl Upstream {
         (Self::to(node, send), calls)
     }
 
-    /// The same, for what is within a reach only.
+    /// Sets the node's own state.
+    pub(crate) fn with_state(self, state: StateHandle) -> Self {
+        Self { state: Some(state), ..self }
+    }
+
+    /// Allows only the calls that are within a reach.
     pub(crate) fn within(&self, reach: Reach) -> Self {
-        let Some((node, serve)) = self.0.clone() else { return Self::default() };
-        Self::to(node, move |call| {
+        let Some((node, serve)) = self.calls.clone() else { return self.clone() };
+        let checked = Self::to(node, move |call| {
             let served = reach.check(&call.request).map(|()| serve(call));
             async { served.map_err(ReachError::Refused)?.await }
-        })
+        });
+        Self { state: self.state.clone(), ..checked }
+    }
+
+    /// Whether a restore or a recovery came after a revision. A node that is stopping cannot rule
+    /// that out.
+    pub(crate) async fn is_restored_after(&self, revision: Revision) -> bool {
+        let Some(state) = &self.state else { return false };
+        state.read(move |fleet| fleet.restored_at() > Some(revision)).await.unwrap_or(true)
     }
 
     /// Asks for a module of this node.
     pub async fn ask(&self, module: &Name, request: Request) -> Answer {
-        let (node, _) = self.0.as_ref().ok_or_else(unreachable)?;
+        let (node, _) = self.calls.as_ref().ok_or_else(unreachable)?;
         self.pass(Call { node: node.clone(), module: module.clone(), request }).await
     }
 
     /// Passes on what a node asks.
     pub(crate) async fn pass(&self, call: Call) -> Answer {
-        let (_, serve) = self.0.as_ref().ok_or_else(unreachable)?;
+        let (_, serve) = self.calls.as_ref().ok_or_else(unreachable)?;
         timeout(CALL_TIMEOUT, serve(call)).await.map_err(|_| unreachable())?
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use kraken_engine::model::{
     dsc::Stamp,
-    id::{AttemptId, Name, Uid},
+    id::{AttemptId, Name, Revision, Uid},
     path::Path,
     value::Value,
 };
@@ -126,6 +126,12 @@ impl Reporter {
     /// A client for watching and writing objects, within the module's declared permissions.
     pub fn reach(&self) -> Members {
         Members { module: self.module.clone(), upstream: self.upstream.clone() }
+    }
+
+    /// Whether the cluster was restored after a revision. An object that was last written at that
+    /// revision may then be gone although nobody has deleted it.
+    pub async fn is_restored_after(&self, revision: Revision) -> bool {
+        self.upstream.is_restored_after(revision).await
     }
 
     /// Sets a metric, which members show at `/metrics`.

@@ -381,3 +381,26 @@ async fn a_secret_that_opens_late_after_a_restore_still_identifies_the_account()
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_a_restore_removes_keeps_its_folder() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        let start = async |fleet: &Fleet, name: &str| {
+            let args = format!("[-c, 'touch {name}.data; exec sleep 600']");
+            let cfg = format!("{{host: n1, command: sh, args: {args}}}");
+            fleet.apply(&format!("{{kind: task, name: {name}, cfg: {cfg}}}")).await?;
+            shell.run(&format!("kraken wait -k task default/{name}")).await
+        };
+        start(fleet, "saved").await?;
+        shell.run("kraken cluster snapshot save backup").await?;
+        start(fleet, "lost").await?;
+        restore_saved(fleet, "true").await?;
+        shell.soon("kraken get nodes n1 -o json | jq -r '.. | .link? // empty'", "UP").await?;
+        // A task that is deleted after the restore still loses its folder.
+        shell.run("kraken delete -k task default/saved --yes").await?;
+        shell.soon("kraken module logs tasks n1", "a restore may have removed").await?;
+        shell.soon(r#"echo "<$(find n1 -name '*.data' -printf %f)>""#, "<lost.data>").await?;
+        shell.says(RUNNING, "<0>").await
+    })
+    .await
+}

@@ -9,8 +9,9 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{
-    id::Name,
+    id::{Name, Revision},
     manifest::{Manifest, PathSpec},
+    resource::REVISION,
     state::State,
     workload::{CHECK, ONCE, PASS, SOLO, kinds},
 };
@@ -176,11 +177,18 @@ impl Backend for Tasks {
         step("Limit").await
     }
 
+    /// Stops a task and removes its folder, unless a restore may be why the task is gone.
     async fn forget(&self, task: &Task) {
         let Some(keeper) = task.state.get() else { return };
         keeper.shut_down(SHUTDOWN_GRACE).await;
-        let folder = self.folder(&task.view());
-        if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
+        let (view, reporter) = (task.view(), &self.kit.reporter);
+        let folder = self.folder(&view);
+        let written = view.dsc.get(REVISION).and_then(|it| it.as_int()?.try_into().ok());
+        if reporter.is_restored_after(Revision::new(written.unwrap_or_default())).await {
+            let (task, folder) = (&view.key, folder.display());
+            reporter
+                .log(&format!("a restore may have removed {task}; its folder is kept: {folder}"));
+        } else if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
             tracing::warn!(%error, "cannot remove the folder of a task");
         }
     }
