@@ -4,12 +4,13 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::Context as _;
-use kraken_client::{Client, Settings};
+use kraken_client::{Client, ListQuery, Settings};
 use nix::{
     sys::signal::{Signal, kill},
     time::ClockId,
     unistd::Pid,
 };
+use serde_json::json;
 use tempfile::TempDir;
 use tokio::{
     process::{Child, ChildStdin},
@@ -65,8 +66,9 @@ impl Members {
         let layout = Layout::resolve(folder.path(), &wanted)?;
         let nodes = layout.nodes(folder.path());
         layout.write_configs(&nodes, folder.path())?;
+        let modules = module_tables(&modules(folder.path()))?;
         for node in &nodes {
-            configure(&node.config(), &modules(folder.path()))?;
+            configure(&node.config(), &modules)?;
         }
         prepare(folder.path())?;
         let settings = Settings {
@@ -75,6 +77,8 @@ impl Members {
             unreachable_patience: Duration::from_secs(30),
             ..Settings::default()
         };
+        let each = layout.servers().into_iter().map(|it| Client::with(&[it], settings.clone()));
+        let each = each.collect::<Result<Vec<_>, _>>()?;
         let client = Client::with(&layout.servers(), settings)?;
         let mut members = Self { folder, nodes, running: Vec::new(), client };
         let program = std::env::current_exe().context("cannot find this program")?;
@@ -83,7 +87,7 @@ impl Members {
             let lifeline = child.stdin.take();
             members.running.push(Running { name: node.name.clone(), child, _lifeline: lifeline });
         }
-        members.until_ready().await?;
+        members.until_ready(&each, &modules).await?;
         Ok(members)
     }
 
@@ -116,10 +120,12 @@ impl Members {
         self.nodes.len()
     }
 
-    async fn until_ready(&self) -> Result<(), Failure> {
+    /// Waits until the members are ready and agree on who runs the modules. Before that, two of
+    /// them may observe the same simulated machine, and each keeps its own in memory.
+    async fn until_ready(&self, each: &[Client], modules: &toml::Table) -> Result<(), Failure> {
         let begun = Instant::now();
         loop {
-            if self.is_ready().await {
+            if self.is_ready().await && self.all_see_running(each, modules).await {
                 return Ok(());
             }
             if begun.elapsed() > READY_WITHIN {
@@ -138,6 +144,22 @@ impl Members {
         voters == total
             && cluster.leader.is_some()
             && super::converge::converged(&self.client).await.is_ok_and(|count| count == total)
+    }
+
+    /// Whether each member has heard that the modules run on all members.
+    async fn all_see_running(&self, each: &[Client], modules: &toml::Table) -> bool {
+        let query = ListQuery { consistency: Some("stale".to_owned()), ..ListQuery::default() };
+        for client in each {
+            let Ok(nodes) = client.get_nodes(&query).await else { return false };
+            let running = nodes.items.iter().filter(|node| {
+                let dsc = json!(node.dsc);
+                modules.keys().all(|name| dsc["modules"][name]["state"] == "RUN")
+            });
+            if running.count() < self.count() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Kills the leader, and tells its name.
@@ -181,17 +203,20 @@ impl Drop for Running {
     }
 }
 
-/// Puts these tables of modules into a configuration file, in the place of those that it has.
-fn configure(file: &Path, modules: &str) -> Result<(), Failure> {
+/// The tables below `[modules]` in lines of a configuration file.
+fn module_tables(lines: &str) -> Result<toml::Table, Failure> {
+    let config: toml::Table = lines.parse().context("the configuration of the modules")?;
+    Ok(config.get("modules").and_then(toml::Value::as_table).cloned().unwrap_or_default())
+}
+
+/// Replaces the tables of these modules in a configuration file.
+fn configure(file: &Path, modules: &toml::Table) -> Result<(), Failure> {
     let named = || format!("cannot configure {}", file.display());
     let text = fs::read_to_string(file).with_context(named)?;
     let mut config: toml::Table = text.parse().with_context(named)?;
-    let more: toml::Table = modules.parse().with_context(named)?;
     let held = config.entry("modules").or_insert_with(|| toml::Table::new().into());
-    if let (Some(held), Some(more)) =
-        (held.as_table_mut(), more.get("modules").and_then(toml::Value::as_table))
-    {
-        held.extend(more.clone());
+    if let Some(held) = held.as_table_mut() {
+        held.extend(modules.clone());
     }
     let text = toml::to_string(&config).with_context(named)?;
     Ok(fs::write(file, text).with_context(named)?)
