@@ -178,14 +178,19 @@ async fn a_rollout_takes_no_paused_node_as_its_canary() -> Result<()> {
     cluster.pass()
 }
 
+/// Restarts m1 while n1 is suspended, so that n1 is known but not attached.
+async fn restart_member_without_agent(cluster: &mut TestCluster) -> Result<()> {
+    cluster.pause("n1")?;
+    cluster.kill9("m1")?;
+    cluster.start_node("m1")?;
+    cluster.shell()?.soon("kraken get nodes -o name", "node/n1").await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_member_runs_a_command_once_when_the_agent_is_back() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
     let shell = cluster.shell()?;
-    cluster.pause("n1")?;
-    cluster.kill9("m1")?;
-    cluster.start_node("m1")?;
-    shell.soon("kraken get nodes -o name", "node/n1").await?;
+    restart_member_without_agent(&mut cluster).await?;
     let resume_when_asked = async {
         shell.soon("kraken audit", "echo ran").await?;
         cluster.resume("n1")
@@ -204,10 +209,7 @@ async fn a_command_that_waits_for_its_node_does_not_start_once_its_permission_ha
     owner.run("kraken role set web --verbs read,update,run --selector team=web").await?;
     let token = owner.run("kraken token create --for program --name web --role web").await?;
     let tenant = owner.with("KRAKEN_TOKEN", token);
-    cluster.pause("n1")?;
-    cluster.kill9("m1")?;
-    cluster.start_node("m1")?;
-    owner.soon("kraken get nodes -o name", "node/n1").await?;
+    restart_member_without_agent(&mut cluster).await?;
     let relabel_when_asked = async {
         owner.soon("kraken audit", "echo ran").await?;
         owner.run("kraken label n1 team=db").await?;
@@ -224,10 +226,7 @@ async fn a_command_that_waits_for_its_node_does_not_start_once_its_permission_ha
 async fn logs_fails_if_the_member_stops_before_the_log_has_come() -> Result<()> {
     let mut cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
     let shell = cluster.shell()?;
-    cluster.pause("n1")?;
-    cluster.kill9("m1")?;
-    cluster.start_node("m1")?;
-    shell.soon("kraken get nodes -o name", "node/n1").await?;
+    restart_member_without_agent(&mut cluster).await?;
     let stop_when_asked = async {
         shell.soon("kraken audit", "read the log of web").await?;
         cluster.terminate("m1", kraken_testkit::PATIENCE).await
