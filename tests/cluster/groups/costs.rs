@@ -49,6 +49,29 @@ async fn a_selector_deletes_no_machine_that_is_protected_or_whose_group_is() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_changed_schedule_or_metric_says_that_it_destroys_machines() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.apply("{kind: metric, name: load, cfg: {value: 3}}").await?;
+        let window = "schedule: {day: {window: daily 00:00-24:00 UTC, size: 3}}";
+        let track = "track: {metric: load, perMember: 1}";
+        for (cfg, changes) in
+            [(window, ["schedule-", "schedule/day/size=1"]), (track, ["track-", "sizeMax=1"])]
+        {
+            fleet.web(&format!("{ONE}, {cfg}")).await?;
+            shell.soon(WHY, "3 of 3 healthy").await?;
+            for change in changes {
+                let plan = format!("{SET} {change} --plan 2>&1");
+                shell.says(&plan, "this destroys 2 of its 3 machines").await?;
+            }
+            assert!(!shell.run(&format!("{SET} surge=2 2>&1")).await?.contains("destroys"));
+        }
+        shell.says(&format!("{SET} track- 2>&1"), "this destroys 2 of its 3 machines").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_smaller_size_says_that_it_destroys_machines() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;

@@ -18,18 +18,14 @@ pub(super) fn target(
 ) -> (usize, Option<String>) {
     let Group { spec, object, .. } = group;
     let bounded = |size: usize| size.clamp(spec.bounds.0, spec.bounds.1);
-    if spec.schedule.is_empty() && spec.track.is_none() {
+    if spec.is_fixed() {
         return (bounded(spec.size), None);
     }
     let held = object.cfg.count("/target").and_then(|it| it.try_into().ok()).unwrap_or(spec.size);
-    let open = spec
-        .schedule
-        .iter()
-        .filter(|(_, windows, _)| windows.iter().any(|it| it.is_open(now.ahead.day(now.steady))));
     let was_below = below.take();
-    let (size, why) = match (open.max_by_key(|(_, _, size)| size), &spec.track) {
+    let (size, why) = match (spec.open_window(now.ahead.day(now.steady)), &spec.track) {
         _ if spec.suspends("scale") => (held, "suspend: scale is set".to_owned()),
-        (Some((name, _, size)), _) => (*size, format!("sized by the window {name}")),
+        (Some((name, size)), _) => (size, format!("sized by the window {name}")),
         (None, None) => (spec.size, "no window is open".to_owned()),
         (None, Some((metric, each))) => {
             match places.metric(object.key.namespace.as_ref(), metric).and_then(Metric::sum) {

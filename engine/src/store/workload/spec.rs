@@ -7,6 +7,7 @@ use crate::{
         id::Name,
         object::Object,
         state::State,
+        time::Millis,
         workload::{
             APPLICATION, SIZE_MAX,
             constraint::{OfLabel, OfMetric},
@@ -121,7 +122,33 @@ fn schedule(cfg: &State) -> Result<Vec<(String, Vec<Window>, usize)>, Fault> {
     names.into_iter().map(entry).collect()
 }
 
+/// The size that a group aims at, at a time of day. For a metric, it is the last size that the
+/// leader has recorded. `None` if the group is invalid.
+pub fn size_at(group: &Object, now: Millis) -> Option<usize> {
+    let spec = Spec::read(group).ok()?;
+    let held = size(&group.cfg, "/target").unwrap_or(spec.size);
+    let wanted = match spec.open_window(now) {
+        _ if spec.is_fixed() => spec.size,
+        _ if spec.suspends("scale") => held,
+        Some((_, size)) => size,
+        None if spec.track.is_some() => held,
+        None => spec.size,
+    };
+    Some(wanted.clamp(spec.bounds.0, spec.bounds.1))
+}
+
 impl Spec {
+    /// Whether neither a schedule nor a metric changes its size.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.schedule.is_empty() && self.track.is_none()
+    }
+
+    /// The name and size of the largest window that is open at a time of day.
+    pub(crate) fn open_window(&self, now: Millis) -> Option<(&str, usize)> {
+        let open = self.schedule.iter().filter(|(_, all, _)| all.iter().any(|it| it.is_open(now)));
+        open.max_by_key(|(_, _, size)| size).map(|(name, _, size)| (name.as_str(), *size))
+    }
+
     pub(crate) fn read(object: &Object) -> Result<Self, Fault> {
         let (cfg, is_application) = (&object.cfg, object.key.kind.as_str() == APPLICATION);
         let (least, most) =

@@ -9,7 +9,10 @@ use kraken_engine::{
         object::Object,
         workload::{DIGEST, GROUP, MACHINE, TEMPLATE_LABEL},
     },
-    store::{Store, workload::template::is_undrainable},
+    store::{
+        Store,
+        workload::{spec::size_at, template::is_undrainable},
+    },
 };
 
 use super::{Report, Write};
@@ -42,17 +45,23 @@ fn count<T>(all: impl Iterator<Item = T>) -> u64 {
     all.count() as u64
 }
 
-/// Says how many machines a group loses by a smaller size, as after a manifest that is out of date.
+/// Says how many machines a group loses by a smaller size, as after a manifest that is out of date,
+/// or by a change of its schedule or metric.
 pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
     for (old, new) in write.edits.iter().filter_map(|it| it.before.zip(it.after)) {
-        if write.after.workload_kind(&new.key) == Some(GROUP)
-            && new.cfg.get("/track/metric").is_none()
-        {
+        if write.after.workload_kind(&new.key) == Some(GROUP) {
             let mut all = machines(write.after, new);
             all.retain(|it| !it.deleting);
-            let had = size(old).min(count(all.iter()));
+            let present = |it| size_at(it, write.scope.now).map(|size| size as u64);
+            // A smaller `size` takes effect once no window is open.
+            let later = new.cfg.get("/track/metric").is_none().then(|| (size(old), size(new)));
+            let losses =
+                later.into_iter().chain(present(old).zip(present(new))).map(|(was, is)| {
+                    let had = was.min(count(all.iter()));
+                    (had.saturating_sub(is), had)
+                });
+            let (surplus, had) = losses.max().unwrap_or_default();
             let free = count(all.iter().filter(|it| is_free(write.after, new, it)));
-            let surplus = had.saturating_sub(size(new));
             if surplus.min(free) > 0 {
                 let text = format!("this destroys {} of its {had} machines", surplus.min(free));
                 report.object(&new.key, text);

@@ -9,6 +9,7 @@ use kraken_engine::{
         object::ObjectRef,
         path::Path,
         selector::Selector,
+        time::Millis,
     },
     store::Store,
 };
@@ -38,6 +39,8 @@ pub(crate) struct Scope {
     pub(crate) is_urgent: bool,
     /// The voting members; empty if the command cannot disrupt one.
     pub(super) voters: BTreeSet<Name>,
+    /// The time of day of a transaction.
+    pub(super) now: Millis,
 }
 
 impl Scope {
@@ -53,7 +56,8 @@ impl Scope {
     }
 
     pub(crate) fn of(call: &Call, txn: &Txn) -> Self {
-        let mut scope = Self { voters: quorum::voters(call, txn), ..Self::default() };
+        let (voters, now) = (quorum::voters(call, txn), call.shared.api.clock.wall());
+        let mut scope = Self { voters, now, ..Self::default() };
         for op in &txn.ops {
             match op {
                 Op::Put { object, .. } => {
