@@ -3,7 +3,10 @@
 
 use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
-use super::staging::{Facts, dry_run};
+use super::{
+    spared_by_operator,
+    staging::{Facts, dry_run},
+};
 use crate::{
     model::{
         batch::{self, slurm},
@@ -14,10 +17,13 @@ use crate::{
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, CLUSTER, GROUP, MACHINE, PASS, PRESENCE, PROVIDER,
-            REPLACES_LABEL, RETAINED, called,
+            REPLACES_LABEL, RETAINED, TEMPLATE_LABEL, called,
         },
     },
-    store::{Change, Store, workload::spec::Spec},
+    store::{
+        Change, Store,
+        workload::{spec::size_at, template::is_undrainable},
+    },
 };
 
 /// The settings that say which machine a node's power driver switches.
@@ -37,7 +43,12 @@ fn edits_retained(op: &Op) -> bool {
 }
 
 fn adopts(op: &Op) -> bool {
-    matches!(op, Op::Put { cfg, .. } if cfg.get(ADOPTS).is_some())
+    match op {
+        Op::Put { object, owner: Some(_), .. } | Op::Own { object, owner: Some(_), .. } => {
+            object.kind.as_str() == MACHINE
+        }
+        _ => false,
+    }
 }
 
 /// Whether only the result of an operation shows its hazards.
@@ -234,31 +245,49 @@ fn returned(after: &Store, old: &Object, new: &Object) -> Option<String> {
     ))
 }
 
-/// While a window or a metric sets the size of a group, a larger `size` makes no room for an
-/// adopted machine, so the group would destroy another one.
+/// Whether a group may destroy one of its machines.
+pub fn may_destroy(store: &Store, group: &Object, machine: &Object) -> bool {
+    let node = store.owned_by(machine.uid).find(|it| it.key.is_node());
+    !group.is_protected()
+        && spared_by_operator(machine, node.map(Arc::as_ref)).is_none()
+        && !is_undrainable(machine)
+}
+
+/// A group that gets a machine beyond its size destroys that one or another.
 fn crowding_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option<String> {
     let machine = change.object();
-    let is_adopted = change.before().is_none() && machine.cfg.get(ADOPTS).is_some();
-    let group = after.object(machine.owner.filter(|_| is_adopted)?)?;
-    let spec = Spec::read(group).ok()?;
-    let mut windows = spec.schedule.iter().flat_map(|(_, windows, _)| windows);
-    let is_held = !spec.schedule.is_empty() && spec.suspends("scale");
-    let ignores_size = spec.track.is_some() || is_held || windows.any(|it| it.is_open(facts.now));
-    let is_replica = |it: &&Arc<Object>| !it.deleting && !is_retained(group, it);
+    let is_replica = |group: &Object, it: &Object| {
+        it.label(TEMPLATE_LABEL).is_some() && !it.deleting && !is_retained(group, it)
+    };
+    let is_adopted = after.workload_kind(&machine.key) == Some(MACHINE)
+        && change
+            .before()
+            .map_or(machine.cfg.get(ADOPTS).is_some(), |it| it.owner != machine.owner);
+    let group = after
+        .object(machine.owner.filter(|_| is_adopted)?)
+        .filter(|it| it.key.kind.as_str() == GROUP && is_replica(it, machine))?;
+    let replicas = || after.owned_by(group.uid).filter(|it| is_replica(group, it));
+    replicas().find(|it| may_destroy(after, group, it))?;
     let replaced = |it: &Object| after.object(it.label(REPLACES_LABEL)?.parse().ok()?);
     // A replica and its successor count as one.
-    let replicas = after.owned_by(group.uid).filter(is_replica);
-    let count = replicas.filter(|it| replaced(it).is_none_or(|old| !is_replica(&old))).count();
-    let target = group.cfg.count("/target").and_then(|it| it.try_into().ok()).unwrap_or(0);
-    (ignores_size && count > target).then(|| {
+    let count =
+        replicas().filter(|it| replaced(it).is_none_or(|it| !is_replica(group, it))).count();
+    let size = size_at(group, facts.now).filter(|size| *size < count)?;
+    let is_scaled = ["/schedule/", "/track/"].iter().any(|it| group.cfg.below(it).next().is_some());
+    let remedy = if is_scaled {
+        let name = called(&group.key);
         format!(
-            "schedule or track sets the size of {key}, so it would destroy a machine to make \
-             room; first remove them: `kraken set group/{name} size={size} schedule- track-`",
-            key = group.key,
-            name = called(&group.key),
-            size = count - 1
+            "first remove its schedule and metric: \
+             `kraken set group/{name} size={} schedule- track-`",
+            count - 1
         )
-    })
+    } else {
+        format!("set its size to {count} in the same write")
+    };
+    Some(format!(
+        "{} has the size {size}, so it would destroy a machine to make room; {remedy}",
+        group.key
+    ))
 }
 
 /// A rollback restores the size of a group but does not release an adopted machine, so the group

@@ -402,3 +402,27 @@ async fn a_group_that_tracks_a_metric_adopts_only_after_the_suggested_command() 
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_adoption_over_http_needs_room_in_the_group() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        shell.run(r#"echo '{"id": "old"}' > new; mv new east/old.json"#).await?;
+        let refusal = "set its size to 2 in the same write";
+        let direct = "{kind: machine, name: a, owner: group/default/web, cfg: {adopts: old}}";
+        shell.fails(&applying(direct), refusal).await?;
+        let cfg = "cfg: {provider: east, adopts: old}";
+        fleet.apply(&format!("{{kind: machine, name: a, {cfg}}}")).await?;
+        let labels = fleet.find("machine", "map(.labels | select(.group)) | first").await?;
+        let later = format!(
+            "{{kind: machine, name: a, owner: group/default/web, labels: {labels}, {cfg}}}"
+        );
+        shell.fails(&applying(&later), refusal).await?;
+        let window = "schedule: {day: {window: daily 00:00-24:00 UTC, size: 2}}";
+        let group = format!("{{kind: group, name: web, cfg: {{steadyMs: 200, {ONE}, {window}}}}}");
+        fleet.apply(&format!("{group}\n---\n{later}")).await?;
+        shell.says(&format!("{WAIT}; test -e east/old.json; {COUNT}"), "<2>").await
+    })
+    .await
+}

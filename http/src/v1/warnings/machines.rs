@@ -3,16 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_engine::{
-    decide::spared_by_operator,
+    decide::hazards::may_destroy,
     model::{
         id::Uid,
         object::Object,
         workload::{DIGEST, GROUP, MACHINE, TEMPLATE_LABEL},
     },
-    store::{
-        Store,
-        workload::{spec::size_at, template::is_undrainable},
-    },
+    store::{Store, workload::spec::size_at},
 };
 
 use super::{Report, Write};
@@ -32,13 +29,6 @@ fn machines<'a>(store: &'a Store, group: &Object) -> Vec<&'a Arc<Object>> {
     let is_machine =
         |it: &&Arc<Object>| it.key.kind.as_str() == MACHINE && it.label(TEMPLATE_LABEL).is_some();
     store.owned_by(group.uid).filter(is_machine).collect()
-}
-
-/// Whether a group may destroy one of its machines.
-fn is_free(store: &Store, group: &Object, machine: &Object) -> bool {
-    !group.is_protected()
-        && spared_by_operator(machine, node_of(store, machine)).is_none()
-        && !is_undrainable(machine)
 }
 
 fn count<T>(all: impl Iterator<Item = T>) -> u64 {
@@ -61,7 +51,7 @@ pub(super) fn shrinking(write: &Write<'_>, report: &mut Report) {
                     (had.saturating_sub(is), had)
                 });
             let (surplus, had) = losses.max().unwrap_or_default();
-            let free = count(all.iter().filter(|it| is_free(write.after, new, it)));
+            let free = count(all.iter().filter(|it| may_destroy(write.after, new, it)));
             if surplus.min(free) > 0 {
                 let text = format!("this destroys {} of its {had} machines", surplus.min(free));
                 report.object(&new.key, text);
@@ -93,10 +83,10 @@ pub(super) fn unprotected(write: &Write<'_>, report: &mut Report) {
             continue;
         };
         let was_free = |machine: &Object| {
-            write.before.object(machine.uid).is_some_and(|it| is_free(write.before, old, it))
+            write.before.object(machine.uid).is_some_and(|it| may_destroy(write.before, old, it))
         };
         let all = machines(write.after, new);
-        let freed = all.iter().filter(|it| is_free(write.after, new, it) && !was_free(it));
+        let freed = all.iter().filter(|it| may_destroy(write.after, new, it) && !was_free(it));
         let (deleted, freed): (Vec<&&Arc<Object>>, Vec<_>) = freed.partition(|it| it.deleting);
         // The group takes those first that were free already.
         let kept = count(all.iter().filter(|it| !it.deleting && !was_free(it)));
