@@ -74,6 +74,8 @@ pub struct Store {
     cluster: ClusterId,
     level: u32,
     epoch: Epoch,
+    /// Whether another restore of the same backup may have used the revisions of this epoch.
+    shares_revisions: bool,
     revision: Revision,
     objects: DenseMap<Uid, Arc<Object>>,
     keys: Keys,
@@ -176,6 +178,7 @@ impl Default for Store {
             cluster: ClusterId::default(),
             level: LEVEL_FIRST,
             epoch: Epoch::FIRST,
+            shares_revisions: false,
             revision: Revision::default(),
             objects: DenseMap::default(),
             keys: Keys::default(),
@@ -213,6 +216,17 @@ impl Store {
             security.anchors_mut();
         }
         Self { epoch, revision: self.revision.max(revision), requests: Requests::default(), ..self }
+    }
+
+    /// Records whether another restore of the same backup may have used the revisions of its epoch.
+    #[must_use]
+    pub fn sharing_revisions(self, shares_revisions: bool) -> Self {
+        Self { shares_revisions, ..self }
+    }
+
+    /// Whether a uid of this epoch may also be that of an object from another restore.
+    pub(crate) fn shares_revisions(&self) -> bool {
+        self.shares_revisions
     }
 
     /// The feature level: what a newer release has apply do otherwise is done from its level on.

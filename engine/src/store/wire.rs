@@ -37,6 +37,8 @@ pub(super) struct Stored {
     cluster: ClusterId,
     #[serde(default = "Epoch::first")]
     epoch: Epoch,
+    #[serde(default)]
+    shares_revisions: bool,
     #[serde(default = "level_first")]
     level: u32,
     revision: Revision,
@@ -73,6 +75,8 @@ struct Writing<'a> {
     cluster: ClusterId,
     #[serde(skip_serializing_if = "Epoch::is_first")]
     epoch: Epoch,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    shares_revisions: bool,
     #[serde(skip_serializing_if = "is_level_first")]
     level: u32,
     revision: Revision,
@@ -115,6 +119,7 @@ impl Serialize for Store {
             format: FORMAT,
             cluster: self.cluster,
             epoch: self.epoch,
+            shares_revisions: self.shares_revisions,
             level: self.level,
             revision: self.revision,
             objects: &objects,
@@ -185,6 +190,7 @@ impl TryFrom<Stored> for Store {
         let mut store = Self {
             cluster: stored.cluster,
             epoch: stored.epoch,
+            shares_revisions: stored.shares_revisions,
             level: stored.level,
             revision: stored.revision,
             keys: stored.objects.iter().map(|object| (&object.key, object.uid)).collect(),

@@ -54,9 +54,7 @@ pub(crate) struct Begun {
 
 /// The epoch after another one. Its number is the time, so that two quorums that were begun from
 /// the same backup are not taken for one.
-fn epoch_after(before: Epoch) -> Epoch {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let seconds = since.map_or(0, |since| since.as_secs());
+fn epoch_after(before: Epoch, seconds: u64) -> Epoch {
     Epoch::new(seconds.max(before.get() + 1))
 }
 
@@ -74,10 +72,16 @@ pub(crate) async fn begin(
 ) -> Result<(Identity, Begun), StartError> {
     let Genesis { store, index, term, peer } = genesis;
     let (group, member) = (entropy::number(), MemberId::new(1));
-    let (epoch, index) = (epoch_after(store.epoch()), index.max(store.revision().get()));
+    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
+    let (epoch, index) = (epoch_after(store.epoch(), now), index.max(store.revision().get()));
     let index = first_of(epoch.revision_floor().get(), index, REVISIONS_BEYOND);
     let term = first_of(epoch.seconds().saturating_mul(TERMS_A_SECOND), term, TERMS_BEYOND);
-    let mut store = store.in_epoch(epoch, Revision::new(index));
+    // Revisions that do not follow from the time are the same for each restore of a backup.
+    let is_behind = now < store.epoch().get() || index != epoch.revision_floor().get();
+    if is_behind {
+        tracing::warn!("the clock is behind the restored state: groups keep all their orphans");
+    }
+    let mut store = store.in_epoch(epoch, Revision::new(index)).sharing_revisions(is_behind);
     store.retire_other_members(&peer.name);
     let begun = Begun { epoch: store.epoch(), revision: store.revision() };
     let last = log_id(term, index);

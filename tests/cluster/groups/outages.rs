@@ -383,6 +383,31 @@ async fn a_secret_that_opens_late_after_a_restore_still_identifies_the_account()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn orphans_stay_if_a_slow_clock_repeats_the_revisions_of_a_restore() -> Result<()> {
+    if !needs("libfaketime", kraken_testkit::clock::library().is_some())? {
+        return Ok(());
+    }
+    with(1, 0, async |fleet, shell| {
+        cloud(fleet, "").await?;
+        fleet.web(&format!("{THREE}, orphans: DELETE")).await?;
+        restore(fleet, "true").await?;
+        shell.soon(WHY, "3 of 3 healthy").await?;
+        fleet.cluster.set_clock("m1", -1_200)?;
+        restore(fleet, "true").await?;
+        shell.soon(&format!("{SET} size=4; {WHY}"), "4 of 4 healthy").await?;
+        restore_saved(fleet, "true").await?;
+        shell.soon(WHY, "orphans from before the restore are kept").await?;
+        // These writes pass the revision of the orphan, and the next leader must know that too.
+        shell.run("for i in $(seq 30); do kraken label m1 count=$i; done").await?;
+        fleet.cluster.kill9("m1")?;
+        fleet.cluster.start_node("m1")?;
+        shell.soon(WHY, "orphans from before the restore are kept").await?;
+        shell.says(CALLS, "4 created, 0 destroyed").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_task_that_a_restore_removes_keeps_its_folder() -> Result<()> {
     with(1, 1, async |fleet, shell| {
         let start = async |fleet: &Fleet, name: &str| {

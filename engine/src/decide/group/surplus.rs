@@ -24,11 +24,13 @@ pub(super) struct Orphan {
     pub(super) is_kept: bool,
 }
 
-/// Whether an object was created before the latest restore or recovery. If the clock was behind
-/// during the restore, the object may be of a revision that the store has not reached.
+/// Whether an object may have been created before the latest restore or recovery. If the clock was
+/// behind then, the object may be of a revision that the store has not reached, or has used again.
 fn predates_restore(store: &Store, uid: Uid) -> bool {
     let start = store.epoch().start(store.revision());
-    start.is_some_and(|it| !uid.is_after(it)) || uid.is_after(store.revision())
+    store.shares_revisions()
+        || start.is_some_and(|it| !uid.is_after(it))
+        || uid.is_after(store.revision())
 }
 
 impl Round<'_> {
