@@ -409,23 +409,29 @@ async fn orphans_stay_if_a_slow_clock_repeats_the_revisions_of_a_restore() -> Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_that_a_restore_removes_keeps_its_folder() -> Result<()> {
-    with(1, 1, async |fleet, shell| {
+    if !needs("jq", tool::has("jq"))? {
+        return Ok(());
+    }
+    for relays in [0, 1] {
+        let mut fleet = Fleet::start(&Shape { relays, ..Shape::of(1, 1) }).await?;
+        let shell = fleet.cluster.shell()?;
         let start = async |fleet: &Fleet, name: &str| {
             let args = format!("[-c, 'touch {name}.data; exec sleep 600']");
             let cfg = format!("{{host: n1, command: sh, args: {args}}}");
             fleet.apply(&format!("{{kind: task, name: {name}, cfg: {cfg}}}")).await?;
             shell.run(&format!("kraken wait -k task default/{name}")).await
         };
-        start(fleet, "saved").await?;
+        start(&fleet, "saved").await?;
         shell.run("kraken cluster snapshot save backup").await?;
-        start(fleet, "lost").await?;
-        restore_saved(fleet, "true").await?;
+        start(&fleet, "lost").await?;
+        restore_saved(&mut fleet, "true").await?;
         shell.soon("kraken get nodes n1 -o json | jq -r '.. | .link? // empty'", "UP").await?;
         // A task that is deleted after the restore still loses its folder.
         shell.run("kraken delete -k task default/saved --yes").await?;
         shell.soon("kraken module logs tasks n1", "a restore may have removed").await?;
         shell.soon(r#"echo "<$(find n1 -name '*.data' -printf %f)>""#, "<lost.data>").await?;
-        shell.says(RUNNING, "<0>").await
-    })
-    .await
+        shell.says(RUNNING, "<0>").await?;
+        fleet.cluster.pass()?;
+    }
+    Ok(())
 }

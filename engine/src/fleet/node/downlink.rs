@@ -33,7 +33,7 @@ use crate::{
     model::{
         dsc::Sighting,
         event::EventKind,
-        id::{Name, Uid},
+        id::{Epoch, Name, Uid},
         link::{Link, up_link},
         time::Millis,
     },
@@ -107,6 +107,8 @@ pub struct Downlink {
     told: BTreeMap<Name, Below>,
     /// On a relay: the session of its own in which it has asked about the child.
     asked_in: Option<u64>,
+    /// The epoch that the child was told when it attached.
+    cfg_epoch: Epoch,
 }
 
 impl Downlink {
@@ -121,6 +123,7 @@ impl Downlink {
             look_at: Millis::ZERO,
             told: BTreeMap::new(),
             asked_in: None,
+            cfg_epoch: Epoch::FIRST,
         }
     }
 
@@ -252,6 +255,7 @@ impl Downlink {
         parent.node.withdraw_status(uid, &below.hello, parent.clock);
         self.attach(&attached, parent.node, now);
         self.remember(below, parent.node);
+        self.cfg_epoch = welcome.cfg_epoch;
         let effects = self.session.accept(welcome, now);
         let mut actions = vec![Action::Attached(attached, older)];
         actions.extend(self.pass_on(effects));

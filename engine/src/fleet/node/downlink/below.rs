@@ -99,6 +99,10 @@ impl Downlink {
         if child.role == Role::Relay {
             return vec![Action::Close("its parent has reattached".to_owned())];
         }
+        if self.cfg_epoch < own.fleet.epoch() {
+            // A child learns the epoch only when it attaches.
+            return vec![Action::Close("the cluster was restored".to_owned())];
+        }
         self.told.values().map(|below| Action::Readmit(Box::new(below.clone()), session)).collect()
     }
 
