@@ -331,6 +331,24 @@ async fn tenants_see_no_others_and_get_no_more_through_a_group_than_by_hand() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_agent_stops_only_the_solo_that_has_left_it() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        for name in ["stays", "leaves"] {
+            let cfg = "{host: n1, command: sleep, args: ['600']}";
+            fleet.apply(&format!("{{kind: solo, name: {name}, cfg: {cfg}}}")).await?;
+            shell.run(&format!("kraken wait -k solo default/{name}")).await?;
+        }
+        let pid = fleet.find("solo", r#".[] | select(.name == "stays").dsc.pid"#).await?;
+        fleet.cluster.kill9("n1")?;
+        shell.run("kraken delete -k solo default/leaves --force --yes").await?;
+        fleet.cluster.start_node("n1")?;
+        shell.soon("kraken module logs tasks n1", "a solo is no longer this node's").await?;
+        shell.says(&format!("kill -0 {pid}; {RUNNING}"), "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_solo_moves_and_a_task_outlives_its_agent() -> Result<()> {
     with(1, 2, async |fleet, shell| {
         for kind in ["solo", "task"] {

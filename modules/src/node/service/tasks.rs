@@ -1,7 +1,15 @@
 //! The module `tasks`. A task is a service that is an object of its own: it has a keeper and a
 //! folder to itself, and its paths are those of a service without `/services/NAME`.
 
-use std::{cell::OnceCell, fs, io, path::PathBuf, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    cell::{OnceCell, RefCell},
+    collections::BTreeSet,
+    fs, io,
+    path::PathBuf,
+    rc::{Rc, Weak},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use kraken_actors::{
@@ -27,9 +35,16 @@ const HEALTH_MAX: Duration = Duration::from_secs(10);
 /// How long the commands `drain` and `once` may take.
 const COMMAND_MAX: Duration = Duration::from_mins(4);
 
+/// The file that marks the folder of a solo.
+const SOLO_MARK: &str = ".solo";
+/// How long after the module's start a solo may run without being assigned to this node.
+const CLAIM_WITHIN: Duration = Duration::from_secs(15);
+
 pub(crate) struct Tasks {
     config: Config,
     kit: Kit,
+    /// The folders of solos from before the module's start that no object has claimed yet.
+    unclaimed: Rc<RefCell<BTreeSet<PathBuf>>>,
 }
 
 type Task = Tracked<OnceCell<Arc<Keeper>>>;
@@ -48,6 +63,27 @@ fn as_service(task: &ObjectView, probe: &str) -> Arc<ObjectView> {
     Arc::new(ObjectView { cfg, ..task.clone() })
 }
 
+fn adopt(kit: Kit, config: &Config) -> io::Result<Arc<Keeper>> {
+    let keeper = Arc::new(Keeper::new(kit, config.shim.clone(), Place::find())?.of_task());
+    keeper.adopt();
+    Ok(keeper)
+}
+
+/// Stops the solos that have outlived an agent and are no longer its own. Their folders stay.
+async fn stop_unclaimed(unclaimed: Weak<RefCell<BTreeSet<PathBuf>>>, kit: Kit, config: Config) {
+    tokio::time::sleep(CLAIM_WITHIN).await;
+    let folders = unclaimed.upgrade().map_or_default(|it| it.take());
+    let stop = async |data: PathBuf| {
+        adopt(Kit { data: data.clone(), ..kit.clone() }, &config)?.shut_down(SHUTDOWN_GRACE).await;
+        let folder = data.display();
+        kit.reporter.log(&format!("a solo is no longer this node's; its folder is kept: {folder}"));
+        fs::remove_file(data.join(SOLO_MARK))
+    };
+    for error in join_all(folders.into_iter().map(stop)).await.into_iter().filter_map(Result::err) {
+        tracing::error!(%error, "cannot stop a solo that is no longer this node's");
+    }
+}
+
 impl Tasks {
     fn folder(&self, task: &ObjectView) -> PathBuf {
         self.kit.data.join(task.uid.to_string())
@@ -59,11 +95,11 @@ impl Tasks {
         }
         let data = self.folder(&task.view());
         fs::create_dir_all(&data)?;
-        let keeper = Arc::new(
-            Keeper::new(Kit { data, ..self.kit.clone() }, self.config.shim.clone(), Place::find())?
-                .of_task(),
-        );
-        keeper.adopt();
+        if task.view().key.kind.as_str() == SOLO {
+            self.unclaimed.borrow_mut().remove(&data);
+            fs::write(data.join(SOLO_MARK), "")?;
+        }
+        let keeper = adopt(Kit { data, ..self.kit.clone() }, &self.config)?;
         Ok(task.state.get_or_init(|| keeper))
     }
 
@@ -102,7 +138,17 @@ impl Backend for Tasks {
     }
 
     fn new(config: Config, kit: Kit) -> Self {
-        Self { config, kit }
+        let folders = fs::read_dir(&kit.data).into_iter().flatten().flatten().map(|it| it.path());
+        let solos: BTreeSet<PathBuf> = folders.filter(|it| it.join(SOLO_MARK).exists()).collect();
+        let unclaimed = Rc::new(RefCell::new(solos));
+        if !unclaimed.borrow().is_empty() {
+            task::spawn_local(stop_unclaimed(
+                Rc::downgrade(&unclaimed),
+                kit.clone(),
+                config.clone(),
+            ));
+        }
+        Self { config, kit, unclaimed }
     }
 
     fn selects(object: &ObjectView) -> bool {
