@@ -1,11 +1,14 @@
 //! `kraken adopt`.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use kraken_client::Client;
 use kraken_engine::model::id::Name;
 use kraken_engine::model::workload::{GROUP, MACHINE};
-use kraken_types::view::plan::DryRun;
+use kraken_types::view::{ObjectView, plan::DryRun};
 use serde_json::{Value as Json, json};
+use tokio::time::{sleep, timeout};
 
 use super::set::report;
 use crate::{
@@ -14,6 +17,10 @@ use crate::{
     remote::{fleet, objects},
     terminal::{console::Console, risk::Risk},
 };
+
+/// How long the command waits for the provider to list the adopted resource.
+const LISTED_WITHIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Add an existing machine to a group as a further replica, without a restart
 #[derive(Debug, clap::Args)]
@@ -35,6 +42,22 @@ pub(crate) struct Args {
 pub(super) async fn plan(client: &Client, txn: &Json) -> Result<DryRun, Failure> {
     let answer = client.raw_post("/v1/txn?dryRun=plan", txn).await?;
     Ok(serde_json::from_slice(&answer.body).context("cannot read the plan")?)
+}
+
+/// Warns unless the provider soon lists the resource of a machine, which is `NAMESPACE/NAME`.
+async fn confirm_listing(client: &Client, console: &Console, machine: &str, id: &str) {
+    let is_present = |it: ObjectView| json!(it.dsc)["presence"] == "PRESENT";
+    let listed = async {
+        while !client.get(MACHINE, machine).await.is_ok_and(is_present) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(LISTED_WITHIN, listed).await.is_err() {
+        console.warning_printer()(&format!(
+            "the provider has not listed {id} yet, and if the id is wrong, the group creates a \
+             machine in its place; check: kraken why -k machine {machine}"
+        ));
+    }
 }
 
 impl Args {
@@ -90,6 +113,9 @@ impl Args {
         if !self.yes {
             console.confirm(Risk::Requested { question: "Adopt it?" })?;
         }
-        console.print(report(&client.txn(&txn).await?))
+        console.print(report(&client.txn(&txn).await?))?;
+        let machine = format!("{}/{name}", namespace.as_deref().unwrap_or_default());
+        confirm_listing(client, console, &machine, &self.resource).await;
+        Ok(())
     }
 }
