@@ -20,9 +20,8 @@ pub(crate) struct Standing {
     pub(crate) done: usize,
     /// How many are waited for.
     pub(crate) total: usize,
-    /// How many of those that are not there rest where they are, until somebody acts or what makes
-    /// them fail has passed.
-    pub(crate) resting: usize,
+    /// The names of those that make no progress until somebody acts or their fault has passed.
+    pub(crate) resting: Vec<String>,
     /// Those that are not there, by what keeps them.
     open: BTreeMap<String, Vec<String>>,
     /// The converged nodes whose status has a reason, such as a stopped module, by that reason.
@@ -53,7 +52,7 @@ impl Standing {
                     standing.remarks.entry(remark.to_owned()).or_default().push(node.name.clone());
                 }
             } else {
-                standing.resting += usize::from(rests(node));
+                standing.resting.extend(rests(node).then(|| node.name.clone()));
                 standing.open.entry(keeps(node)).or_default().push(node.name.clone());
                 let (keeper, advice) = advice(node);
                 standing.advice.entry(keeper).or_insert(advice);

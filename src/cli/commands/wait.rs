@@ -9,6 +9,7 @@ use std::{
 use kraken_client::{Client, TargetsQuery};
 use kraken_engine::model::{
     manifest::NODE_KIND,
+    nodeset,
     workload::{CLUSTER, MACHINE},
 };
 use kraken_types::view::ObjectView;
@@ -155,7 +156,8 @@ impl Args {
         let what = format!("{kind}s {}", self.r#for.done());
         let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
         let (mut standing, mut doubts) = (None::<Standing>, BTreeMap::new());
-        let (mut seen, mut has_polled) = (BTreeSet::new(), false);
+        let (mut seen, mut repoll_at) = (BTreeSet::new(), start + PROBE_MAX);
+        let is_polled = kind == NODE_KIND && self.r#for == Condition::Converged;
         while Instant::now() < deadline {
             let begun = Instant::now();
             let now = timeout_at(deadline, self.look(&client, &kind, &nodes, &mut seen)).await;
@@ -192,14 +194,16 @@ impl Args {
                 now.mark_unconfirmed(&doubts);
             }
             progress.detail(&what, now.done, now.total, &now.slowest(SystemTime::now()));
-            let is_resting = now.resting > 0 && !is_confirmed && start.elapsed() > PROBE_MAX;
+            let is_due = is_polled && !now.resting.is_empty() && Instant::now() >= repoll_at;
+            let resting = is_due.then(|| nodeset::fold(now.resting.iter().map(String::as_str)));
             if standing.replace(now).is_none() {
                 client = patient(&client)?;
             }
-            if is_resting && !std::mem::replace(&mut has_polled, true) {
-                // A quiet node may not have noticed yet that somebody has repaired it.
-                let all = BTreeMap::new();
-                drop(timeout_at(deadline, unconfirmed(&client, &nodes, &all, self.r#for)).await);
+            if let Some(names) = resting {
+                // A quiet node notices a repair by hand only when it is asked to poll.
+                let some = BTreeMap::from([(String::new(), names)]);
+                drop(timeout_at(deadline, unconfirmed(&client, &nodes, &some, self.r#for)).await);
+                repoll_at = Instant::now() + PROBE_MAX.max(start.elapsed() / 4);
             }
             sleep_until(deadline.min(Instant::now() + pause(start.elapsed(), begun.elapsed())))
                 .await;
@@ -287,7 +291,7 @@ mod tests {
             node("n5", 5, Json::Null),
         ];
         let standing = Standing::of(&nodes, |node| Condition::Converged.holds(node));
-        assert_eq!(standing.resting, 0);
+        assert_eq!(standing.resting.len(), 0);
         let slowest = standing.slowest(SystemTime::UNIX_EPOCH + Duration::from_secs(9));
         assert_eq!(slowest, "n2 for 9s: it has not received the last change yet");
         assert_eq!((standing.done, standing.total), (1, 5));

@@ -125,7 +125,7 @@ impl Stage {
                 if now != last {
                     (last, moved) = (now, Instant::now());
                 }
-                let all_rest = last.done + last.resting == last.total;
+                let all_rest = last.done + last.resting.len() == last.total;
                 let patience = if all_rest { REST_MAX } else { standstill_max };
                 if last.is_done() || moved.elapsed() > patience {
                     return last;

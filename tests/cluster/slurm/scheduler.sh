@@ -154,6 +154,12 @@ quiet() {
   exits 3 'onDrift is REPORT' kraken wait n1 --timeout 6s
   printf two >n1.conf
   converged n1
+  # The repair may also come during the wait.
+  put n1.conf drift
+  kraken drift n1
+  { sleep 12 && printf two >n1.conf; } &
+  converged n1
+  grep two n1.conf
   kraken set n1 files/conf/onDrift-
   converged n1
   put n1.conf drift
