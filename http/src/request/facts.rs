@@ -6,7 +6,13 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     decide::{hazards, staging::Facts},
     fleet::Fleet,
-    model::{command::Txn, dsc::Dsc, id::Uid, time::Millis},
+    model::{
+        command::{Condition, Op, Precondition, Txn},
+        dsc::Dsc,
+        id::Uid,
+        time::Millis,
+        workload::{GROUP, MACHINE},
+    },
     store::Store,
 };
 
@@ -43,4 +49,32 @@ pub(crate) async fn check_hazards(call: &Call, txn: &Txn, is_urgent: bool) -> Re
         let text = format!("nothing was written, because {why}");
         Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
     })
+}
+
+/// Makes a write that gives a machine to a group depend on the group's present revision. Call it
+/// before [`check_hazards`]: concurrent adoptions would otherwise all count on the same free place.
+pub(crate) async fn pin_adopting_groups(call: &Call, txn: &mut Txn) -> Result<(), Problem> {
+    let adoptions = txn.ops.iter().filter_map(|op| match op {
+        Op::Put { object, owner: Some(owner), .. } | Op::Own { object, owner: Some(owner), .. } => {
+            (object.kind.as_str() == MACHINE && owner.kind.as_str() == GROUP)
+                .then_some((object, owner))
+        }
+        _ => None,
+    });
+    let adoptions: Vec<_> = adoptions.collect();
+    if adoptions.is_empty() {
+        return Ok(());
+    }
+    let revisions = |store: &Store| {
+        let revisions = adoptions.iter().filter_map(|(machine, owner)| {
+            let group = store.find(owner)?;
+            let is_new = store.find(machine).is_none_or(|it| it.owner != Some(group.uid));
+            is_new.then(|| (group.key.clone(), group.revision))
+        });
+        revisions.collect::<BTreeMap<_, _>>()
+    };
+    let revisions = call.read(Consistency::Linearizable, revisions).await?;
+    let pin = |(object, revision)| Precondition { object, is: Condition::Revision(revision) };
+    txn.preconditions.extend(revisions.into_iter().map(pin));
+    Ok(())
 }

@@ -426,3 +426,27 @@ async fn an_adoption_over_http_needs_room_in_the_group() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_concurrent_adoptions_gets_the_free_place() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let txn = r#"{"ops": [{"op": "put", "kind": "machine", "namespace": "default",
+            "name": "oldN", "owner": "group/default/web", "cfg": {"adopts": "oldN"}},
+            {"op": "merge", "kind": "group", "namespace": "default", "name": "web",
+            "cfg": {"size": 2}}]}"#;
+        let prepare = format!(
+            r#"for n in $(seq 8); do
+                 echo '{{"id": "old'$n'"}}' > new; mv new east/old$n.json
+                 echo '{txn}' | sed s/oldN/old$n/g > txn$n
+                 printf '%s\n' next "url $HTTP/v1/txn" "json @txn$n"
+               done | sed 1d > requests"#
+        );
+        shell.run(&prepare).await?;
+        let answers = shell.run("curl -s --parallel --parallel-immediate -K requests").await?;
+        assert_eq!(answers.matches("\"changed\"").count(), 1, "{answers}");
+        shell.says(&format!("{WAIT}; {COUNT}"), "<9>").await
+    })
+    .await
+}

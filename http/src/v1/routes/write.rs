@@ -20,7 +20,7 @@ use crate::{
     request::{
         access::halt,
         call::{Call, Done, IfMatch},
-        facts::check_hazards,
+        facts::{check_hazards, pin_adopting_groups},
     },
     v1::{dry_run, warnings},
     wire::reply::{json, with_revision, with_status, with_tag},
@@ -152,6 +152,7 @@ impl WriteOptions {
         txn = call.admit_txn(txn).await?;
         halt::check(call, &txn).await?;
         super::rollouts::await_verdicts_for(call, &txn).await?;
+        pin_adopting_groups(call, &mut txn).await?;
         check_hazards(call, &txn, self.now).await?;
         super::images::guard(call, &mut txn).await?;
         self.warnings.extend(if self.now {
