@@ -342,7 +342,7 @@ async fn a_restarted_agent_stops_only_the_solo_that_has_left_it() -> Result<()> 
         fleet.cluster.kill9("n1")?;
         shell.run("kraken delete -k solo default/leaves --force --yes").await?;
         fleet.cluster.start_node("n1")?;
-        shell.soon("kraken module logs tasks n1", "a solo is no longer this node's").await?;
+        shell.soon("kraken module logs tasks n1", "stopped a solo whose assignment").await?;
         shell.says(&format!("kill -0 {pid}; {RUNNING}"), "<1>").await
     })
     .await

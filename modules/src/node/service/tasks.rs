@@ -76,11 +76,14 @@ async fn stop_unclaimed(unclaimed: Weak<RefCell<BTreeSet<PathBuf>>>, kit: Kit, c
     let stop = async |data: PathBuf| {
         adopt(Kit { data: data.clone(), ..kit.clone() }, &config)?.shut_down(SHUTDOWN_GRACE).await;
         let folder = data.display();
-        kit.reporter.log(&format!("a solo is no longer this node's; its folder is kept: {folder}"));
+        kit.reporter.log(&format!(
+            "stopped a solo whose assignment to this node has ended or not arrived; its folder is \
+             kept: {folder}"
+        ));
         fs::remove_file(data.join(SOLO_MARK))
     };
     for error in join_all(folders.into_iter().map(stop)).await.into_iter().filter_map(Result::err) {
-        tracing::error!(%error, "cannot stop a solo that is no longer this node's");
+        tracing::error!(%error, "cannot stop a solo that is not assigned to this node");
     }
 }
 
@@ -97,7 +100,9 @@ impl Tasks {
         fs::create_dir_all(&data)?;
         if task.view().key.kind.as_str() == SOLO {
             self.unclaimed.borrow_mut().remove(&data);
-            fs::write(data.join(SOLO_MARK), "")?;
+            if let Err(error) = fs::write(data.join(SOLO_MARK), "") {
+                tracing::warn!(%error, "cannot mark the folder of a solo");
+            }
         }
         let keeper = adopt(Kit { data, ..self.kit.clone() }, &self.config)?;
         Ok(task.state.get_or_init(|| keeper))
