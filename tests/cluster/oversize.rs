@@ -34,8 +34,9 @@ async fn expect(edge: &Edge, line: &str, body: &str, status: u16) -> Result<Json
     let (method, path) = line.split_once(' ').context("no method")?;
     let request = call(method, path)?.body("application/json", body.to_owned());
     let mut answer = edge.ask(request.clone()).await;
-    // On a busy machine, a large write can outlast the member's own deadline.
-    if answer.as_ref().is_err_and(|it| format!("{it:#}").contains("did not answer in time")) {
+    // On a busy machine, a large write can outlast the member's deadline or the client's retries.
+    let is_late = |why: String| why.contains("did not answer in time") || why.contains("is busy");
+    if answer.as_ref().is_err_and(|it| is_late(format!("{it:#}"))) {
         answer = edge.ask(request).await;
     }
     let answer = answer.with_context(|| format!("{line:.80} {body:.80}"))?;
