@@ -17,7 +17,7 @@ use crate::{
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, CLUSTER, GROUP, MACHINE, PASS, PRESENCE, PROVIDER,
-            REPLACES_LABEL, RETAINED, TEMPLATE_LABEL, called,
+            REPLACES_LABEL, RESOURCE_ID, RETAINED, TEMPLATE_LABEL, called,
         },
     },
     store::{
@@ -51,9 +51,13 @@ fn adopts(op: &Op) -> bool {
     }
 }
 
+fn sets_adopts(op: &Op) -> bool {
+    matches!(op, Op::Put { cfg, .. } | Op::Merge { set: cfg, .. } if cfg.get(ADOPTS).is_some())
+}
+
 /// Whether only the result of an operation shows its hazards.
 fn needs_dry_run(op: &Op) -> bool {
-    sets_address(op) || edits_retained(op) || adopts(op)
+    sets_address(op) || edits_retained(op) || adopts(op) || sets_adopts(op)
 }
 
 /// The object whose labels an operation replaces or removes, if they can protect machines.
@@ -139,6 +143,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
+        .or_else(|| changes.iter().find_map(|it| mistaken_adoption(facts, after, it)))
         .or_else(|| changes.iter().find_map(|it| crowding_adoption(facts, after, it)))
         .or_else(|| shared_outlet([store, after], &changes))
 }
@@ -251,6 +256,33 @@ pub fn may_destroy(store: &Store, group: &Object, machine: &Object) -> bool {
     !group.is_protected()
         && spared_by_operator(machine, node.map(Arc::as_ref)).is_none()
         && !is_undrainable(machine)
+}
+
+/// A machine that adopts the resource of another destroys it when it is deleted. One that has a
+/// resource keeps it whatever `adopts` says, and destroys that one.
+fn mistaken_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option<String> {
+    let machine = change.object();
+    let id = machine.cfg.text(ADOPTS).filter(|id| {
+        after.workload_kind(&machine.key) == Some(MACHINE)
+            && change.before().is_none_or(|it| it.cfg.text(ADOPTS) != Some(id))
+    })?;
+    let resource = |of: &Object| facts.seen.get(&of.uid)?.value(RESOURCE_ID)?.as_str();
+    if let Some(held) = resource(machine).filter(|it| *it != id) {
+        return Some(format!(
+            "{} already is {held}, and would stay that; to release {held}, check that no group \
+             deletes it as an orphan, run `kraken delete machine/{} --force`, and remove its tag \
+             at the provider",
+            machine.key,
+            called(&machine.key)
+        ));
+    }
+    let holder = after.of_kind(MACHINE).find(|it| {
+        it.uid != machine.uid
+            && it.cfg.get("/provider") == machine.cfg.get("/provider")
+            && [resource(it), it.cfg.text(ADOPTS)].contains(&Some(id))
+    })?;
+    let name = if after.shows(holder) { holder.key.to_string() } else { "in use".to_owned() };
+    Some(format!("{id} is already {name}; check the id"))
 }
 
 /// A group that gets a machine beyond its size destroys that one or another.

@@ -450,3 +450,28 @@ async fn only_one_of_concurrent_adoptions_gets_the_free_place() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_adopts_neither_the_resource_of_another_nor_a_second_one() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let id = fleet.find("machine", ".[0].dsc.resourceId").await?;
+        let machine =
+            |id: &str| format!("{{kind: machine, name: a, cfg: {{provider: east, adopts: {id}}}}}");
+        shell.fails(&applying(&machine(&id)), "is already machine default/web-").await?;
+        shell
+            .run(r#"for id in x y; do echo '{"id": "'$id'"}' > new; mv new east/$id.json; done"#)
+            .await?;
+        // An id that does not exist can be corrected.
+        fleet.apply(&machine("typo")).await?;
+        let set = "kraken set machine/default/a adopts";
+        shell.fails(&format!("{set}={id}"), "is already machine default/web-").await?;
+        shell.run(&format!("{set}=x; kraken wait machine a")).await?;
+        shell
+            .fails(&format!("{set}=y 2> refusal || {{ cat refusal >&2; false; }}"), "already is x")
+            .await?;
+        shell.says(&format!("eval $(cut -sd'`' -f2 refusal) --yes; {COUNT}"), "<3>").await
+    })
+    .await
+}
