@@ -1,6 +1,7 @@
 //! What commands need to work with a running fleet: servers, credentials and object selection.
 
 mod addresses;
+pub(crate) mod confirmation;
 pub(crate) mod contexts;
 pub(crate) mod fleet;
 pub(crate) mod images;

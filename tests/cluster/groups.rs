@@ -405,3 +405,23 @@ async fn wait_names_a_command_that_takes_the_group() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_a_task_fails_while_its_node_is_down() -> Result<()> {
+    with(1, 2, async |fleet, shell| {
+        for (kind, name, host) in [("task", "a", "n1"), ("task", "b", "n2"), ("solo", "c", "n1")] {
+            let cfg = format!("{{host: {host}, command: sleep, args: ['600']}}");
+            fleet.apply(&format!("{{kind: {kind}, name: {name}, cfg: {cfg}}}")).await?;
+            shell.run(&format!("kraken wait {kind} {name}")).await?;
+        }
+        fleet.cluster.kill9("n1")?;
+        shell
+            .fails("kraken wait task a b --timeout 2s", "a: its node n1 has not confirmed")
+            .await?;
+        shell.fails("kraken wait solo c --timeout 2s", "only 0 of 1").await?;
+        shell.run("kraken wait task b").await?;
+        fleet.cluster.start_node("n1")?;
+        shell.run("kraken wait task a b").await.map(drop)
+    })
+    .await
+}

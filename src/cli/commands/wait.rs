@@ -1,16 +1,16 @@
 //! `kraken wait`: waits for a condition. A status counts only if it is about the latest write, and
-//! that of a node only once its agent has confirmed it.
+//! that of a node or a task only once an agent has confirmed it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
 };
 
-use kraken_client::{Client, TargetsQuery};
+use kraken_client::Client;
 use kraken_engine::model::{
     manifest::NODE_KIND,
     nodeset,
-    workload::{CLUSTER, MACHINE},
+    workload::{CLUSTER, MACHINE, SOLO, TASK},
 };
 use kraken_types::view::ObjectView;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -22,8 +22,8 @@ use crate::{
     },
     exit::{Exit, Failure},
     remote::{
+        confirmation::{unconfirmed_nodes, unconfirmed_tasks},
         fleet::{is_attached, is_converged, patient},
-        nodes::Nodes,
         objects::Objects,
         standing::Standing,
     },
@@ -39,8 +39,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// How long nodes get to confirm their status, even if the timeout ends sooner.
 const PROBE_MAX: Duration = Duration::from_secs(3);
-/// The longest node set with which a probe is repeated, in bytes.
-const NAMES_BYTES_MAX: usize = 8 << 10;
 /// The fields that a poll needs. A node can have tens of thousands of paths.
 const FIELDS: &str = "status,frozen,labels,dsc/link";
 /// How long one look may take, where nothing is waited for.
@@ -118,32 +116,6 @@ async fn include_servers(client: &Client, clusters: &mut [ObjectView]) -> Result
     Ok(())
 }
 
-/// The nodes whose agents do not confirm the status that the member has, as node sets by reason.
-/// After an `earlier` result it asks only those again, as one probe may not reach a whole fleet.
-async fn unconfirmed(
-    client: &Client,
-    nodes: &Objects,
-    earlier: &BTreeMap<String, String>,
-    condition: Condition,
-) -> Result<BTreeMap<String, String>, Failure> {
-    let is_polled = condition == Condition::Converged;
-    let rest = earlier.values().map(String::as_str).collect::<Vec<_>>().join(",");
-    if (1..=NAMES_BYTES_MAX).contains(&rest.len()) {
-        match client.probe(&TargetsQuery::Names(rest), is_polled).await {
-            // One of them was deleted, which says nothing about the others.
-            Err(error) if error.code() == Some("no_such_object") => {}
-            result => return Ok(result?.unconfirmed),
-        }
-    }
-    match client.probe(&nodes.which().map_or(TargetsQuery::All, Nodes::targets), is_polled).await {
-        // An older member cannot ask.
-        Err(error) if matches!(error.code(), Some("no_such_route" | "forbidden")) => {
-            Ok(BTreeMap::new())
-        }
-        result => Ok(result?.unconfirmed),
-    }
-}
-
 impl Args {
     /// Polls until the condition holds or the time is up.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
@@ -154,7 +126,8 @@ impl Args {
         let (kind, nodes) = chosen.map_err(|_| self.no_answer())??;
         let (mut progress, mut client) = (console.progress(), client.clone());
         let what = format!("{kind}s {}", self.r#for.done());
-        let mut is_confirmed = kind != NODE_KIND || self.r#for == Condition::Deleted;
+        let is_task = [TASK, SOLO].contains(&kind.as_str()) && self.r#for == Condition::Converged;
+        let mut is_confirmed = !is_task && (kind != NODE_KIND || self.r#for == Condition::Deleted);
         let (mut standing, mut doubts) = (None::<Standing>, BTreeMap::new());
         let (mut seen, mut repoll_at) = (BTreeSet::new(), start + PROBE_MAX);
         let is_polled = kind == NODE_KIND && self.r#for == Condition::Converged;
@@ -182,7 +155,15 @@ impl Args {
                     // The unconfirmed nodes may have left the selector.
                     doubts.clear();
                 }
-                let probe = unconfirmed(&client, &nodes, &doubts, self.r#for);
+                // Only those are asked again, as one probe may not reach a whole fleet.
+                let names = doubts.values().map(String::as_str).collect::<Vec<_>>().join(",");
+                let probe = async {
+                    if is_task {
+                        unconfirmed_tasks(&client, &kind, &nodes).await
+                    } else {
+                        unconfirmed_nodes(&client, &names, nodes.which(), is_polled).await
+                    }
+                };
                 let rest = timeout_at(deadline, probe).await;
                 let Some(rest) = rest.ok().transpose()? else { break };
                 doubts = rest;
@@ -201,8 +182,8 @@ impl Args {
             }
             if let Some(names) = resting {
                 // A quiet node notices a repair by hand only when it is asked to poll.
-                let some = BTreeMap::from([(String::new(), names)]);
-                drop(timeout_at(deadline, unconfirmed(&client, &nodes, &some, self.r#for)).await);
+                let probe = unconfirmed_nodes(&client, &names, nodes.which(), true);
+                drop(timeout_at(deadline, probe).await);
                 repoll_at = Instant::now() + PROBE_MAX.max(start.elapsed() / 4);
             }
             sleep_until(deadline.min(Instant::now() + pause(start.elapsed(), begun.elapsed())))
@@ -258,10 +239,6 @@ impl Args {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};
-    use tokio::{
-        io::{AsyncReadExt as _, AsyncWriteExt as _},
-        net::TcpListener,
-    };
 
     use super::*;
 
@@ -311,36 +288,6 @@ mod tests {
           failed steps are retried automatically; to retry now: kraken retry n3
           what it waits for, and who must act: kraken why n2
         ");
-    }
-
-    /// A member on which n1 does not answer, and n2 has just been deleted.
-    async fn member(listener: TcpListener) {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut request = [0; 2_048];
-            let count = stream.read(&mut request).await.unwrap();
-            let (status, body) = if String::from_utf8_lossy(&request[..count]).contains("names=n") {
-                (404, json!({ "status": 404, "code": "no_such_object", "title": "", "detail": "" }))
-            } else {
-                (200, json!({ "unconfirmed": { "silent": "n1" } }))
-            };
-            let reply = format!("HTTP/1.1 {status} -\r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(reply.as_bytes()).await.unwrap();
-        }
-    }
-
-    #[tokio::test]
-    async fn a_deleted_node_does_not_confirm_the_others() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = Client::new(&[format!("http://{}", listener.local_addr().unwrap())]).unwrap();
-        let silent = |nodes: &str| BTreeMap::from([("silent".to_owned(), nodes.to_owned())]);
-        let nodes = Objects::new(None, Some("@role=web".parse().unwrap())).unwrap();
-        let (earlier, expected) = (silent("n[1-2]"), silent("n1"));
-        tokio::select! {
-            () = member(listener) => panic!("the member has ended"),
-            rest = unconfirmed(&client, &nodes, &earlier, Condition::Converged) => {
-                assert_eq!(rest.unwrap(), expected);
-            }
-        }
     }
 
     #[test]
