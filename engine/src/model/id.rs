@@ -273,6 +273,8 @@ impl Epoch {
     pub const FIRST: Self = Self(1);
     /// The revisions that an epoch skips if it does not begin at its floor.
     pub const GAP: u64 = 1_000_000_000;
+    /// More entries than a quorum writes in a second, on average.
+    pub const REVISIONS_A_SECOND: u64 = 10_000;
 
     /// Whether it is the first, which is not written: what was stored before there were epochs is
     /// of it.
@@ -294,9 +296,7 @@ impl Epoch {
     /// The lowest revision at which it may begin. Epochs that began below feature level 4 have
     /// far lower revisions.
     pub fn revision_floor(self) -> Revision {
-        /// More entries than a quorum writes in a second, on average.
-        const REVISIONS_A_SECOND: u64 = 10_000;
-        Revision(self.seconds().saturating_mul(REVISIONS_A_SECOND))
+        Revision(self.seconds().saturating_mul(Self::REVISIONS_A_SECOND))
     }
 
     /// A revision between those of earlier epochs and its own, given one that it has reached.

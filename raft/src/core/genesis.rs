@@ -32,6 +32,10 @@ pub const REVISIONS_BEYOND: u64 = Epoch::GAP;
 const TERMS_BEYOND: u64 = 1_000_000;
 /// More terms than a quorum uses in a second, on average.
 const TERMS_A_SECOND: u64 = 10;
+/// A clock that is behind adds its seconds within this period to the epoch, the first revision and
+/// the first term. Two restores of one backup would otherwise give out the same uids. A longer
+/// period would put the epoch further ahead of the next restore with a correct clock.
+const SPREAD_SECONDS: u64 = 600;
 
 /// What a new quorum begins with.
 pub(crate) struct Genesis {
@@ -55,7 +59,8 @@ pub(crate) struct Begun {
 /// The epoch after another one. Its number is the time, so that two quorums that were begun from
 /// the same backup are not taken for one.
 fn epoch_after(before: Epoch, seconds: u64) -> Epoch {
-    Epoch::new(seconds.max(before.get() + 1))
+    let spread = if seconds < before.get() { seconds % SPREAD_SECONDS } else { 0 };
+    Epoch::new(seconds.max(before.get() + 1 + spread))
 }
 
 /// The first revision or term of an epoch, given the one for its time and the last known one.
@@ -74,9 +79,12 @@ pub(crate) async fn begin(
     let (group, member) = (entropy::number(), MemberId::new(1));
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
     let (epoch, index) = (epoch_after(store.epoch(), now), index.max(store.revision().get()));
-    let index = first_of(epoch.revision_floor().get(), index, REVISIONS_BEYOND);
-    let term = first_of(epoch.seconds().saturating_mul(TERMS_A_SECOND), term, TERMS_BEYOND);
-    // Revisions that do not follow from the time are the same for each restore of a backup.
+    let spread = now % SPREAD_SECONDS;
+    let revisions = REVISIONS_BEYOND + spread * Epoch::REVISIONS_A_SECOND;
+    let index = first_of(epoch.revision_floor().get(), index, revisions);
+    let terms = TERMS_BEYOND + spread * TERMS_A_SECOND;
+    let term = first_of(epoch.seconds().saturating_mul(TERMS_A_SECOND), term, terms);
+    // Revisions that do not follow from the time may be lower than those of an earlier restore.
     let is_behind = now < store.epoch().get() || index != epoch.revision_floor().get();
     if is_behind {
         tracing::warn!("the clock is behind the restored state: groups keep all their orphans");
