@@ -7,11 +7,12 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use kraken_engine::{
+    fleet::Fleet,
     model::{
         blob::BlobRef,
         command::{Outcome, Proposal, Refusal},
         event::{EventKind, Happening},
-        id::{Name, Revision},
+        id::{Epoch, Name, Revision},
         reach::{Call, Reach, ReachError, Request, Response},
         security::By,
     },
@@ -108,6 +109,11 @@ impl Upstream {
     pub(crate) async fn is_restored_after(&self, revision: Revision) -> bool {
         let Some(state) = &self.state else { return false };
         state.read(move |fleet| fleet.restored_at() > Some(revision)).await.unwrap_or(true)
+    }
+
+    /// The epoch of the node's Cfg, unless the node is stopping.
+    pub(crate) async fn epoch(&self) -> Option<Epoch> {
+        self.state.as_ref()?.read(Fleet::epoch).await.ok()
     }
 
     /// Asks for a module of this node.

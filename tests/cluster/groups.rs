@@ -407,6 +407,22 @@ async fn wait_names_a_command_that_takes_the_group() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_solo_that_is_moved_while_its_agent_is_down_keeps_its_folder() -> Result<()> {
+    with(1, 2, async |fleet, shell| {
+        let cfg = "{host: n1, command: sh, args: [-c, 'touch s.data; exec sleep 600']}";
+        fleet.apply(&format!("{{kind: solo, name: s, cfg: {cfg}}}")).await?;
+        shell.run("kraken wait -k solo default/s").await?;
+        fleet.cluster.kill9("n1")?;
+        shell.run("kraken set solo/default/s host=n2").await?;
+        fleet.cluster.start_node("n1")?;
+        shell.soon("kraken module logs tasks n1", "another node has solo default/s").await?;
+        shell.says("kraken wait -k solo default/s; find n1 -name s.data", "s.data").await?;
+        shell.says(RUNNING, "<1>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wait_for_a_task_fails_while_its_node_is_down() -> Result<()> {
     with(1, 2, async |fleet, shell| {
         for (kind, name, host) in [("task", "a", "n1"), ("task", "b", "n2"), ("solo", "c", "n1")] {

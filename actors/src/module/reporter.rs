@@ -8,7 +8,7 @@ use std::{
 
 use kraken_engine::model::{
     dsc::Stamp,
-    id::{AttemptId, Name, Revision, Uid},
+    id::{AttemptId, Epoch, Name, Revision, Uid},
     path::Path,
     value::Value,
 };
@@ -132,6 +132,11 @@ impl Reporter {
     /// revision may then be gone although nobody has deleted it.
     pub async fn is_restored_after(&self, revision: Revision) -> bool {
         self.upstream.is_restored_after(revision).await
+    }
+
+    /// The epoch of the node's Cfg, which each restore changes. A stopping node has none.
+    pub async fn epoch(&self) -> Option<Epoch> {
+        self.upstream.epoch().await
     }
 
     /// Sets a metric, which members show at `/metrics`.

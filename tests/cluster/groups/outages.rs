@@ -435,3 +435,40 @@ async fn a_task_that_a_restore_removes_keeps_its_folder() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_restores_with_a_slow_clock_keep_the_folder_of_a_task_between_them() -> Result<()> {
+    if !needs("libfaketime", kraken_testkit::clock::library().is_some())? {
+        return Ok(());
+    }
+    for (was_restored, hours) in [(true, 2), (false, 20 * 365 * 24)] {
+        with(1, 1, async |fleet, shell| {
+            let start = async |fleet: &Fleet, name: &str| {
+                let args = format!("[-c, 'touch {name}.data; exec sleep 600']");
+                let cfg = format!("{{host: n1, command: sh, args: {args}}}");
+                fleet.apply(&format!("{{kind: task, name: {name}, cfg: {cfg}}}")).await?;
+                shell.soon("find n1 -name '*.data'", &format!("{name}.data")).await?;
+                fleet.find("task", ".[0].uid").await
+            };
+            if was_restored {
+                restore(fleet, "true").await?;
+            }
+            shell.run("rm -f backup; kraken cluster snapshot save backup").await?;
+            // Both restores fall into the first minutes of an hour of the slow clock.
+            let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
+            fleet.cluster.set_clock("m1", 60 - hours * 3_600 - now % 3_600)?;
+            restore_saved(fleet, "true").await?;
+            let lost = start(fleet, "lost").await?;
+            shell.run("sleep 1").await?;
+            restore_saved(fleet, "true").await?;
+            assert_ne!(start(fleet, "new").await?, lost);
+            fleet.cluster.kill9("m1")?;
+            fleet.cluster.set_clock("m1", 0)?;
+            fleet.cluster.start_node("m1")?;
+            shell.soon("kraken module logs tasks n1", "may have removed task default/lost").await?;
+            shell.says("find n1 -name '*.data'", "lost.data").await
+        })
+        .await?;
+    }
+    Ok(())
+}

@@ -2,7 +2,7 @@
 //! folder to itself, and its paths are those of a service without `/services/NAME`.
 
 use std::{
-    cell::{OnceCell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::BTreeSet,
     fs, io,
     path::PathBuf,
@@ -17,8 +17,9 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{
-    id::{Name, Revision},
+    id::{Epoch, Name, Revision},
     manifest::{Manifest, PathSpec},
+    object::HOST_PATH,
     resource::REVISION,
     state::State,
     workload::{CHECK, ONCE, PASS, SOLO, kinds},
@@ -47,7 +48,16 @@ pub(crate) struct Tasks {
     unclaimed: Rc<RefCell<BTreeSet<PathBuf>>>,
 }
 
-type Task = Tracked<OnceCell<Arc<Keeper>>>;
+#[derive(Default)]
+pub(crate) struct TaskState {
+    keeper: OnceCell<Arc<Keeper>>,
+    /// The epoch of its first poll or its last step.
+    epoch: Cell<Option<Epoch>>,
+    /// Whether it is a solo that was moved to another node while the module did not run.
+    has_moved: Cell<bool>,
+}
+
+type Task = Tracked<TaskState>;
 
 /// A task as a node with one service, whose `ready` is what the task has below `probe`.
 fn as_service(task: &ObjectView, probe: &str) -> Arc<ObjectView> {
@@ -93,19 +103,22 @@ impl Tasks {
     }
 
     fn keeper<'a>(&self, task: &'a Task) -> io::Result<&'a Arc<Keeper>> {
-        if let Some(keeper) = task.state.get() {
+        if let Some(keeper) = task.state.keeper.get() {
             return Ok(keeper);
         }
         let data = self.folder(&task.view());
         fs::create_dir_all(&data)?;
         if task.view().key.kind.as_str() == SOLO {
             self.unclaimed.borrow_mut().remove(&data);
+            task.state
+                .has_moved
+                .set(task.view().cfg_text(HOST_PATH) != Some(self.kit.node.as_str()));
             if let Err(error) = fs::write(data.join(SOLO_MARK), "") {
                 tracing::warn!(%error, "cannot mark the folder of a solo");
             }
         }
         let keeper = adopt(Kit { data, ..self.kit.clone() }, &self.config)?;
-        Ok(task.state.get_or_init(|| keeper))
+        Ok(task.state.keeper.get_or_init(|| keeper))
     }
 
     /// Whether the command that it runs once is still to be run.
@@ -129,7 +142,7 @@ impl Tasks {
 
 impl Backend for Tasks {
     type Config = Config;
-    type State = OnceCell<Arc<Keeper>>;
+    type State = TaskState;
 
     fn manifest() -> Manifest {
         let own = |spec: PathSpec| {
@@ -162,6 +175,9 @@ impl Backend for Tasks {
 
     async fn look(&self, task: &Task) {
         let (Ok(keeper), view) = (self.keeper(task), task.view()) else { return };
+        if task.state.epoch.get().is_none() {
+            task.state.epoch.set(self.kit.reporter.epoch().await);
+        }
         keeper.poll(&self.shown(&view)).await;
         let (own, look) = (keeper.clone(), self.kit.reporter.look());
         drop(task::spawn_blocking(move || own.rotate()).await);
@@ -179,6 +195,7 @@ impl Backend for Tasks {
 
     async fn mutate(&self, task: &Task, ask: &Mutate) -> Result<(), MutateError> {
         let (keeper, view) = (self.keeper(task).map_err(MutateError::transient)?, &*ask.object);
+        task.state.epoch.set(self.kit.reporter.epoch().await);
         let step = async |name| {
             keeper
                 .mutate(&Mutate {
@@ -228,17 +245,20 @@ impl Backend for Tasks {
         step("Limit").await
     }
 
-    /// Stops a task and removes its folder, unless a restore may be why the task is gone.
+    /// Stops a task and removes its folder, unless a restore or a crash may be why it is gone.
     async fn forget(&self, task: &Task) {
-        let Some(keeper) = task.state.get() else { return };
+        let Some(keeper) = task.state.keeper.get() else { return };
         keeper.shut_down(SHUTDOWN_GRACE).await;
         let (view, reporter) = (task.view(), &self.kit.reporter);
         let folder = self.folder(&view);
         let written = view.dsc.get(REVISION).and_then(|it| it.as_int()?.try_into().ok());
-        if reporter.is_restored_after(Revision::new(written.unwrap_or_default())).await {
+        // After a restore with a wrong clock, revisions do not tell which epoch is the later one.
+        let is_restored = task.state.epoch.get() != reporter.epoch().await
+            || reporter.is_restored_after(Revision::new(written.unwrap_or_default())).await;
+        if is_restored || task.state.has_moved.get() {
+            let cause = if is_restored { "a restore may have removed" } else { "another node has" };
             let (task, folder) = (&view.key, folder.display());
-            reporter
-                .log(&format!("a restore may have removed {task}; its folder is kept: {folder}"));
+            reporter.log(&format!("{cause} {task}; its folder is kept: {folder}"));
         } else if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
             tracing::warn!(%error, "cannot remove the folder of a task");
         }
@@ -251,7 +271,7 @@ impl Backend for Tasks {
         });
         join_all(
             ending
-                .filter_map(|task| task.state.get())
+                .filter_map(|task| task.state.keeper.get())
                 .map(|keeper| keeper.shut_down(SHUTDOWN_GRACE)),
         )
         .await;
