@@ -414,8 +414,12 @@ async fn a_solo_that_is_moved_while_its_agent_is_down_keeps_its_folder() -> Resu
         shell.run("kraken wait -k solo default/s").await?;
         fleet.cluster.kill9("n1")?;
         shell.run("kraken set solo/default/s host=n2").await?;
+        // The agent begins with its saved Cfg, in which the solo is still its own.
+        fleet.cluster.kill9("m1")?;
         fleet.cluster.start_node("n1")?;
-        shell.soon("kraken module logs tasks n1", "another node has solo default/s").await?;
+        shell.run("sleep 6").await?;
+        fleet.cluster.start_node("m1")?;
+        shell.soon("kraken module logs tasks n1", "default/s may have left this node").await?;
         shell.says("kraken wait -k solo default/s; find n1 -name s.data", "s.data").await?;
         shell.says(RUNNING, "<1>").await
     })

@@ -19,7 +19,6 @@ use kraken_actors::{
 use kraken_engine::model::{
     id::{Epoch, Name, Revision},
     manifest::{Manifest, PathSpec},
-    object::HOST_PATH,
     resource::REVISION,
     state::State,
     workload::{CHECK, ONCE, PASS, SOLO, kinds},
@@ -53,8 +52,9 @@ pub(crate) struct TaskState {
     keeper: OnceCell<Arc<Keeper>>,
     /// The epoch of its first poll or its last step.
     epoch: Cell<Option<Epoch>>,
-    /// Whether it is a solo that was moved to another node while the module did not run.
-    has_moved: Cell<bool>,
+    /// Whether it is a solo that has not been started since the module's start. It may have left
+    /// the node while the agent was down, whatever the saved Cfg says.
+    is_inherited: Cell<bool>,
 }
 
 type Task = Tracked<TaskState>;
@@ -107,12 +107,11 @@ impl Tasks {
             return Ok(keeper);
         }
         let data = self.folder(&task.view());
+        let is_old = data.exists();
         fs::create_dir_all(&data)?;
         if task.view().key.kind.as_str() == SOLO {
             self.unclaimed.borrow_mut().remove(&data);
-            task.state
-                .has_moved
-                .set(task.view().cfg_text(HOST_PATH) != Some(self.kit.node.as_str()));
+            task.state.is_inherited.set(is_old);
             if let Err(error) = fs::write(data.join(SOLO_MARK), "") {
                 tracing::warn!(%error, "cannot mark the folder of a solo");
             }
@@ -229,6 +228,7 @@ impl Backend for Tasks {
             uncheck().await;
         }
         step("Start").await?;
+        task.state.is_inherited.set(false);
         if ends {
             uncheck().await;
             task.wake.notify_one();
@@ -255,10 +255,14 @@ impl Backend for Tasks {
         // After a restore with a wrong clock, revisions do not tell which epoch is the later one.
         let is_restored = task.state.epoch.get() != reporter.epoch().await
             || reporter.is_restored_after(Revision::new(written.unwrap_or_default())).await;
-        if is_restored || task.state.has_moved.get() {
-            let cause = if is_restored { "a restore may have removed" } else { "another node has" };
+        if is_restored || task.state.is_inherited.get() {
             let (task, folder) = (&view.key, folder.display());
-            reporter.log(&format!("{cause} {task}; its folder is kept: {folder}"));
+            let why = if is_restored {
+                format!("a restore may have removed {task}")
+            } else {
+                format!("{task} may have left this node while its agent was down")
+            };
+            reporter.log(&format!("{why}; its folder is kept: {folder}"));
         } else if let Ok(Err(error)) = task::spawn_blocking(|| fs::remove_dir_all(folder)).await {
             tracing::warn!(%error, "cannot remove the folder of a task");
         }
