@@ -143,7 +143,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
-        .or_else(|| changes.iter().find_map(|it| mistaken_adoption(facts, after, it)))
+        .or_else(|| changes.iter().find_map(|it| mistaken_adoption(facts, txn, after, it)))
         .or_else(|| changes.iter().find_map(|it| crowding_adoption(facts, after, it)))
         .or_else(|| shared_outlet([store, after], &changes))
 }
@@ -260,14 +260,21 @@ pub fn may_destroy(store: &Store, group: &Object, machine: &Object) -> bool {
 
 /// A machine that adopts the resource of another destroys it when it is deleted. One that has a
 /// resource keeps it whatever `adopts` says, and destroys that one.
-fn mistaken_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option<String> {
+fn mistaken_adoption(
+    facts: Facts<'_>,
+    txn: &Txn,
+    after: &Store,
+    change: &Change,
+) -> Option<String> {
     let machine = change.object();
     let id = machine.cfg.text(ADOPTS).filter(|id| {
         after.workload_kind(&machine.key) == Some(MACHINE)
             && change.before().is_none_or(|it| it.cfg.text(ADOPTS) != Some(id))
     })?;
     let resource = |of: &Object| facts.seen.get(&of.uid)?.value(RESOURCE_ID)?.as_str();
-    if let Some(held) = resource(machine).filter(|it| *it != id) {
+    // A rollback may bring back a mistyped id, and is not expected to exchange the resource.
+    let is_undo = txn.ops.iter().any(|op| matches!(op, Op::Undo { .. }));
+    if let Some(held) = resource(machine).filter(|it| *it != id && !is_undo) {
         return Some(format!(
             "{} already is {held}, and would stay that; to release {held}, check that no group \
              deletes it as an orphan, run `kraken delete machine/{} --force`, and remove its tag \

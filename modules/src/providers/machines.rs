@@ -59,6 +59,9 @@ const SHARDS: u64 = 16;
 /// The first pause between two listings that wait for something; it doubles up to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
+/// The check of a machine that is to adopt the resource of another.
+const TAKEN: &str = "the resource to adopt belongs to another machine; correct `adopts`";
+
 /// The table `[modules.machines]`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -73,6 +76,8 @@ pub(crate) struct Machines {
     kit: Kit,
     providers: Providers,
     sessions: RefCell<BTreeMap<Access, Weak<Session>>>,
+    /// The machines of this node, by their tags.
+    by_tag: RefCell<BTreeMap<String, Uid>>,
 }
 
 #[derive(Default)]
@@ -131,7 +136,7 @@ impl Machines {
                 .or_insert_with(|| Arc::new(Command::Cloud(cloud, python.to_owned())));
         }
         providers.insert("qemu", Arc::new(Hypervisor(config.qemu.clone())));
-        Self { config, kit, providers, sessions: RefCell::default() }
+        Self { config, kit, providers, sessions: RefCell::default(), by_tag: RefCell::default() }
     }
 
     fn provider(&self, object: &Machine) -> Rc<Session> {
@@ -216,17 +221,20 @@ impl Machines {
         let may_return = missing::awaited(machine).is_some()
             && (machine.state.history.borrow().is_unlisted()
                 || absence.is_some_and(|it| !it.is_confirmed(&provider.access)));
-        let adopted = || {
-            view.cfg_text(ADOPTS)
-                .filter(|_| !machine.state.has_let_go.get())
-                .and_then(|id| listing.by_id.get(id))
-        };
+        let adopted = view
+            .cfg_text(ADOPTS)
+            .filter(|_| resources.is_empty() && !machine.state.has_let_go.get())
+            .and_then(|id| listing.by_id.get(id));
+        // Members refuse such an adoption only while they know the ids of a provider's machines.
+        let is_taken = adopted.is_some_and(|it| {
+            self.by_tag.borrow().get(&it.tag).is_some_and(|holder| *holder != view.uid)
+        });
         let presence = match resources.len() {
             0 => {
-                resources.extend(adopted().cloned());
+                resources.extend(adopted.filter(|_| !is_taken).cloned());
                 if !resources.is_empty() {
                     "UNTAGGED"
-                } else if is_in_doubt || may_return {
+                } else if is_in_doubt || may_return || is_taken {
                     "UNSURE"
                 } else {
                     "ABSENT"
@@ -264,7 +272,7 @@ impl Machines {
         values.extend([
             (PRESENCE, Some(presence.into())),
             (DIGEST, first.and_then(digest)),
-            (CHECK, check.or(unlisted).map(Into::into)),
+            (CHECK, check.or(is_taken.then_some(TAKEN)).or(unlisted).map(Into::into)),
             ("/address", first.and_then(|it| it.address.as_deref()).map(Into::into)),
         ]);
         report(&look, view.uid, values).await;
@@ -389,14 +397,18 @@ impl Backend for Machines {
     }
 
     async fn look(&self, object: &Machine) {
+        let view = object.view();
+        if let Some(tag) = view.cfg_text("/tag") {
+            self.by_tag.borrow_mut().insert(tag.to_owned(), view.uid);
+        }
         let after = Instant::now()
             .checked_sub(self.provider(object).access.every)
             .unwrap_or(object.since)
             .max(object.since);
         // A provider that is away says so itself. Its machines stay as they were seen.
-        if object.view().key.kind.as_str() == PROVIDER {
+        if view.key.kind.as_str() == PROVIDER {
             drop(self.list(object, after).await);
-        } else if self.note_restore(object, &object.view()).await.is_ok() {
+        } else if self.note_restore(object, &view).await.is_ok() {
             drop(self.find(object, after).await);
         }
     }
@@ -407,7 +419,9 @@ impl Backend for Machines {
     }
 
     async fn forget(&self, object: &Machine) {
-        drop(fs::remove_file(self.history_file(&object.view())));
+        let view = object.view();
+        self.by_tag.borrow_mut().retain(|_, holder| *holder != view.uid);
+        drop(fs::remove_file(self.history_file(&view)));
     }
 
     async fn shut_down(&self, _: Vec<Rc<Machine>>) {

@@ -467,11 +467,33 @@ async fn a_machine_adopts_neither_the_resource_of_another_nor_a_second_one() -> 
         fleet.apply(&machine("typo")).await?;
         let set = "kraken set machine/default/a adopts";
         shell.fails(&format!("{set}={id}"), "is already machine default/web-").await?;
+        let before = fleet.find("machine", "map(.revision) | max").await?;
         shell.run(&format!("{set}=x; kraken wait machine a")).await?;
+        shell.run(&format!("kraken rollback {before} --all --plan")).await?;
         shell
             .fails(&format!("{set}=y 2> refusal || {{ cat refusal >&2; false; }}"), "already is x")
             .await?;
         shell.says(&format!("eval $(cut -sd'`' -f2 refusal) --yes; {COUNT}"), "<3>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_provider_of_one_account_does_not_adopt_a_machine_of_the_first() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        fleet.provider("west").await?;
+        shell.run("rm -rf west; ln -s east west").await?;
+        let id = fleet.find("machine", ".[0].dsc.resourceId").await?;
+        let before = shell.run("cat east/*").await?;
+        fleet
+            .apply(&format!("{{kind: machine, name: a, cfg: {{provider: west, adopts: {id}}}}}"))
+            .await?;
+        shell.soon("kraken describe machine a", "belongs to another machine").await?;
+        shell.run("kraken delete machine a --yes; kraken wait machine a --for deleted").await?;
+        assert_eq!(shell.run(&format!("{WAIT} >&2; cat east/*")).await?, before);
+        Ok(())
     })
     .await
 }
