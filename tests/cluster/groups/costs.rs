@@ -492,7 +492,8 @@ async fn a_second_provider_of_one_account_does_not_adopt_a_machine_of_the_first(
             .await?;
         shell.soon("kraken describe machine a", "belongs to another machine").await?;
         shell.run("kraken delete machine a --yes; kraken wait machine a --for deleted").await?;
-        assert_eq!(shell.run(&format!("{WAIT} >&2; cat east/*")).await?, before);
+        shell.run(WAIT).await?;
+        assert_eq!(shell.run("cat east/*").await?, before);
         Ok(())
     })
     .await
