@@ -138,15 +138,7 @@ impl Args {
             if now.is_done() && is_confirmed {
                 progress.detail(&what, now.done, now.total, "");
                 drop(progress);
-                if self.r#for == Condition::Converged {
-                    now.remarks().for_each(|it| console.note(it));
-                }
-                if now.total == 0 {
-                    console.note(format!(
-                        "no {kind} matches; check the selector if you expected some"
-                    ));
-                }
-                return console.print(format!("{0} of {0} {what}", now.total));
+                return self.report_success(console, &kind, &now);
             }
             if now.is_done() {
                 if doubts.is_empty() {
@@ -155,15 +147,7 @@ impl Args {
                     // The unconfirmed nodes may have left the selector.
                     doubts.clear();
                 }
-                // Only those are asked again, as one probe may not reach a whole fleet.
-                let names = doubts.values().map(String::as_str).collect::<Vec<_>>().join(",");
-                let probe = async {
-                    if is_task {
-                        unconfirmed_tasks(&client, &kind, &nodes).await
-                    } else {
-                        unconfirmed_nodes(&client, &names, nodes.which(), is_polled).await
-                    }
-                };
+                let probe = self.confirm(&client, &kind, &nodes, &doubts);
                 let rest = timeout_at(deadline, probe).await;
                 let Some(rest) = rest.ok().transpose()? else { break };
                 doubts = rest;
@@ -190,6 +174,32 @@ impl Args {
                 .await;
         }
         Err(standing.map_or_else(|| self.no_answer(), |it| self.timed_out(&kind, &it)))
+    }
+
+    /// Asks agents to confirm the status of nodes or tasks, and returns the remaining `doubts`.
+    async fn confirm(
+        &self,
+        client: &Client,
+        kind: &str,
+        objects: &Objects,
+        doubts: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        if kind != NODE_KIND {
+            return unconfirmed_tasks(client, kind, objects).await;
+        }
+        // Only those are asked again, as one probe may not reach a whole fleet.
+        let names = doubts.values().map(String::as_str).collect::<Vec<_>>().join(",");
+        unconfirmed_nodes(client, &names, objects.which(), self.r#for == Condition::Converged).await
+    }
+
+    fn report_success(&self, console: &Console, kind: &str, now: &Standing) -> Result<(), Failure> {
+        if self.r#for == Condition::Converged {
+            now.remarks().for_each(|it| console.note(it));
+        }
+        if now.total == 0 {
+            console.note(format!("no {kind} matches; check the selector if you expected some"));
+        }
+        console.print(format!("{0} of {0} {kind}s {1}", now.total, self.r#for.done()))
     }
 
     /// Polls how far the objects are. `seen` collects the uids of those that are to be deleted.
