@@ -31,8 +31,10 @@ pub(crate) async fn unconfirmed_nodes(
         None => client.probe(&scope.map_or(TargetsQuery::All, Nodes::targets), is_polled).await,
     };
     match result {
-        // An older member cannot ask, and neither can a caller who may not read nodes.
-        Err(error) if matches!(error.code(), Some("no_such_route" | "forbidden")) => {
+        // An older member cannot ask, and neither can a caller who sees no nodes.
+        Err(error)
+            if matches!(error.code(), Some("no_such_route" | "forbidden" | "no_such_thing")) =>
+        {
             Ok(BTreeMap::new())
         }
         result => Ok(result?.unconfirmed),

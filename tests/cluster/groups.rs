@@ -307,6 +307,7 @@ async fn tenants_see_no_others_and_get_no_more_through_a_group_than_by_hand() ->
         shell.run("kraken label n2 for=acme").await?;
         tenant.run(&own).await?;
         tenant.run("kraken wait -k group acme/own").await?;
+        tenant.run("kraken wait task -n acme @group=own").await?;
         assert_eq!(tenant.run("kraken get group -o name").await?, "group/acme/own");
         assert_eq!(fleet.find("task @group=own", "map(.cfg.host)").await?, r#"["n2","n2"]"#);
         for (change, refusal) in [
