@@ -19,6 +19,7 @@ mod pause;
 mod related;
 mod renewal;
 pub mod route;
+mod shown;
 pub mod sync;
 mod synced;
 #[cfg(test)]

@@ -435,14 +435,39 @@ async fn a_wait_for_a_task_fails_while_its_node_is_down() -> Result<()> {
             fleet.apply(&format!("{{kind: {kind}, name: {name}, cfg: {cfg}}}")).await?;
             shell.run(&format!("kraken wait {kind} {name}")).await?;
         }
-        fleet.cluster.kill9("n1")?;
+        // Members notice a silent node only after a while.
+        fleet.cluster.pause("n1")?;
         shell
             .fails("kraken wait task a b --timeout 2s", "a: its node n1 has not confirmed")
             .await?;
+        fleet.cluster.kill9("n1")?;
         shell.fails("kraken wait solo c --timeout 2s", "only 0 of 1").await?;
         shell.run("kraken wait task b").await?;
+        shell.soon("kraken get task a | grep Waiting", "its node is disconnected").await?;
         fleet.cluster.start_node("n1")?;
         shell.run("kraken wait task a b").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_whose_node_is_lost_or_deleted_is_not_shown_as_converged() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        fleet
+            .apply("{kind: task, name: a, cfg: {host: n1, command: sleep, args: ['600']}}")
+            .await?;
+        shell.run("kraken wait task a").await?;
+        shell.run(r#"timeout 120 curl -sN "$HTTP/v1/watch?kinds=task" &> watch &"#).await?;
+        shell.soon("cat watch", "BOOKMARK").await?;
+        fleet.cluster.kill9("n1")?;
+        shell.soon("tail -n 3 watch", "its node is disconnected").await?;
+        shell.run("kraken delete node n1 --force --yes").await?;
+        shell.soon("tail -n 3 watch", "its node has been deleted").await?;
+        shell.fails("kraken wait task a --timeout 1s", "its node has been deleted").await?;
+        shell.says("kraken why task a", "the node n1 no longer exists").await?;
+        // A new node with the same name knows nothing of the task.
+        fleet.apply("{kind: node, name: n1}").await?;
+        shell.soon("kraken get task a", "its node is disconnected").await
     })
     .await
 }

@@ -13,7 +13,7 @@ use crate::{
         mutation::Lane,
         namesake::namesake_of,
         reason::{REPORTED_DRIFT, ReasonCode},
-        status::{PhaseName, Status},
+        status::{HOST_DELETED, HOST_DOWN, PhaseName, Status},
         time::Millis,
         value::Value,
     },
@@ -227,12 +227,24 @@ fn alone(subject: Subject<'_>) -> String {
     }
 }
 
-/// Says so where a node is not attached: then it cannot act, whatever its last word was.
+/// Who must act while the host of an object is not attached, whatever it has last reported.
 fn away(subject: Subject<'_>) -> Option<String> {
     let name = subject.object.host()?;
     let is_node = subject.object.key.is_node();
     let link = seen_of_host(subject, LINK_PATH);
-    match link.as_ref().and_then(Value::as_str) {
+    let reason = Status::of(subject.dsc).filter(|_| !is_node).and_then(|it| it.reason);
+    // The caller may not be allowed to see the host, and so its link.
+    let link = match reason.as_deref() {
+        Some(HOST_DELETED) => {
+            return Some(format!(
+                "an operator: the node {name} no longer exists; make sure that this does not run \
+                 on its machine, then change its host or delete it with --force"
+            ));
+        }
+        Some(HOST_DOWN) => Some(Link::Down.as_str()),
+        _ => link.as_ref().and_then(Value::as_str),
+    };
+    match link {
         Some(link) if link == Link::Down.as_str() => {
             let alone = alone(subject);
             Some(format!(

@@ -285,6 +285,8 @@ fn concerned(fleet: &Fleet, touched: &Touched) -> Vec<Uid> {
     uids.dedup();
     if !uids.is_empty() {
         uids.extend(fleet.moved_by_modules(touched));
+        let links = touched.paths.iter().filter(|(_, path)| path.as_str() == super::LINK_PATH);
+        uids.extend(links.flat_map(|(node, _)| fleet.guests_of(*node)));
     }
     uids
 }

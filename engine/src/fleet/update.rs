@@ -69,6 +69,7 @@ impl Fleet {
         let CfgUpdate { set, gone, synced, reached, contacts } = update;
         let mut updated = Updated::default();
         for uid in gone {
+            updated.objects.extend(self.guests_of(uid));
             self.remove_object(uid);
             updated.objects.insert(uid);
         }

@@ -26,6 +26,11 @@ pub(crate) const PAUSED_BY: &str = "root on the node";
 /// The scope of that freeze. No name or selector has a space and no `=`.
 pub(crate) const PAUSE_SCOPE: &str = "kraken agent pause";
 
+/// Why an object waits while its host is disconnected.
+pub(crate) const HOST_DOWN: &str = "its node is disconnected";
+/// Why an object waits after its host was deleted.
+pub(crate) const HOST_DELETED: &str = "its node has been deleted";
+
 /// The path of the power of a node's machine.
 const PHYS_PATH: &str = "/physState";
 
@@ -348,6 +353,11 @@ impl Status {
         let Some(former) = object.former().filter(|_| said.phase == PhaseName::Converged) else {
             return Some(said);
         };
+        if said.revision < object.revision {
+            let reason = Some(format!("{former} was its host and has not reported a stop yet"));
+            let waits_for = Some(format!("{former} to stop it"));
+            return Some(Self { phase: PhaseName::Waiting, reason, waits_for, ..said });
+        }
         Some(Self {
             phase: PhaseName::Waiting,
             reason: Some(format!("{former} was its host and has certainly stopped it")),

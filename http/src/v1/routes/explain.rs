@@ -41,8 +41,13 @@ async fn scene(
         Ok::<_, Problem>((object, store.clone()))
     };
     let (object, store) = call.read(consistency, held).await??;
-    let dsc = call.shared.api.state.read(Fleet::all_dsc).await?;
-    Ok((object, Scene::new(store, dsc)))
+    let subject = object.clone();
+    let look = move |fleet: &Fleet| {
+        let mut all = fleet.all_dsc();
+        all.entry(subject.uid).and_modify(|it| *it = fleet.shown_dsc(&subject));
+        all
+    };
+    Ok((object, Scene::new(store, call.shared.api.state.read(look).await?)))
 }
 
 async fn why(mut call: Call) -> Result<Response, Problem> {

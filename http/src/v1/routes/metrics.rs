@@ -196,7 +196,8 @@ impl Counts {
             let dsc = fleet.seen(object.uid);
             let is_node = object.key.kind.as_str() == NODE_KIND;
             let link = dsc.filter(|_| is_node).and_then(|dsc| dsc.value(LINK_PATH)?.as_str());
-            let phase = dsc.and_then(Status::phase_of).map_or(NO_PHASE, PhaseName::as_str);
+            let phase =
+                Status::phase_of(&fleet.shown_dsc(object)).map_or(NO_PHASE, PhaseName::as_str);
             self.objects += 1;
             if let Some(dsc) = dsc.filter(|_| link != Some(Link::Down.as_str()) && is_node) {
                 self.of_modules.extend(of_modules(&object.key.name, dsc));

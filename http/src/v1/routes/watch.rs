@@ -432,7 +432,7 @@ impl Watcher {
             let look = move |fleet: &Fleet| {
                 let found = some.iter().filter_map(|uid| fleet.object(*uid));
                 let seen: Vec<(Arc<Object>, Arc<Dsc>)> =
-                    found.map(|object| (object.clone(), fleet.dsc(object.uid))).collect();
+                    found.map(|object| (object.clone(), fleet.shown_dsc(object))).collect();
                 (fleet.catalog().clone(), seen)
             };
             let (catalog, mut seen) = self.shared.api.state.read(look).await.map_err(|_| Gone)?;

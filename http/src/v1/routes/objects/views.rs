@@ -88,11 +88,12 @@ impl Found {
         let store = self.store.as_ref().map(|it| &*it.0);
         call.admit_bytes(self.objects.iter().map(|it| footprint(it, store)).sum()).await?;
         let api = &call.shared.api;
-        let uids: Vec<Uid> = self.objects.iter().map(|object| object.uid).collect();
         let seen: Vec<Arc<Dsc>> = match shown {
-            Shown::Cfg => vec![Arc::default(); uids.len()],
+            Shown::Cfg => vec![Arc::default(); self.objects.len()],
             Shown::Both | Shown::Dsc | Shown::Merged => {
-                let look = move |fleet: &Fleet| uids.iter().map(|uid| fleet.dsc(*uid)).collect();
+                let objects = self.objects.clone();
+                let look =
+                    move |fleet: &Fleet| objects.iter().map(|it| fleet.shown_dsc(it)).collect();
                 api.state.read_current(look).await?
             }
         };
