@@ -22,7 +22,8 @@ use crate::{
         workload::{
             ADOPTS, APPLICATION, CLUSTER, DIGEST, DIGEST_REVISION, FLAVOUR, GROUP, MACHINE, MARKS,
             METRIC, METRICS_PROVIDER, PART_LABEL, PLACEMENT, PRESENCE, PROVIDER, QUOTA, SOLO, TASK,
-            TOSCA, called, key_of, kubeconfig_secret, mac_of, provider::Properties, site_of,
+            TEMPLATE_LABEL, TOSCA, called, key_of, kubeconfig_secret, mac_of, provider::Properties,
+            site_of,
         },
     },
     store::{ROLLOUT_LEVEL, access::forbidden, txn::Staged},
@@ -100,13 +101,8 @@ impl Staged<'_> {
                     "the scheduler writes it; change its application",
                 )));
             }
-            if before.is_none()
-                && object.key.kind.as_str() == MACHINE
-                && object.cfg.len() == 1
-                && object.cfg.get(ADOPTS).is_some()
-            {
-                self.enlist(&mut object)?;
-                self.check_not_adopted(&object)?;
+            if object.key.kind.as_str() == MACHINE && is_written {
+                self.complete_adoption(before.map(AsRef::as_ref), &mut object)?;
             }
             self.derive(&mut object)?;
             let differs = |it: &Object| (&it.cfg, &it.labels) != (&object.cfg, &object.labels);
@@ -117,6 +113,37 @@ impl Staged<'_> {
             self.settle(object)?;
         }
         self.check_quotas()
+    }
+
+    /// Completes a machine whose Cfg is only `adopts`. A new one gets its group's template, and one
+    /// whose manifest is applied again keeps what it has.
+    fn complete_adoption(
+        &self,
+        before: Option<&Object>,
+        machine: &mut Object,
+    ) -> Result<(), Refusal> {
+        let Some(id) = machine.cfg.get(ADOPTS).cloned() else { return Ok(()) };
+        let Some(before) = before else {
+            if machine.cfg.len() == 1 {
+                self.enlist(machine)?;
+                self.check_not_adopted(machine)?;
+            }
+            return Ok(());
+        };
+        let schema = &self.kind(&machine.key)?.schema;
+        let is_alone = machine.cfg.filtered(|path| !schema.is_decision(path)).len() == 1;
+        if is_alone && before.cfg.get(ADOPTS).is_some() && self.store.level >= ROLLOUT_LEVEL {
+            machine.cfg = before.cfg.clone();
+            machine.cfg.put(ADOPTS, Some(id));
+            // The manifest lacks the labels that its group has given it.
+            let group = machine.owner.and_then(|uid| self.current(uid));
+            let template =
+                group.and_then(|it| self.template(it).ok()?).map_or_default(|it| it.labels);
+            let mut given = before.labels.clone();
+            given.retain(|key, _| key.as_str() == TEMPLATE_LABEL || template.contains_key(key));
+            machine.labels.extend(given);
+        }
+        Ok(())
     }
 
     /// Refuses to adopt a resource twice: either group could destroy the other's machine.
