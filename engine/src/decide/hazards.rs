@@ -1,6 +1,8 @@
 //! Finds the writes that would end work or lose machines in a way that no step's guard can hold.
 //! The store cannot refuse them, because that takes the actual state.
 
+mod adoption;
+
 use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use super::{
@@ -17,7 +19,7 @@ use crate::{
         template::NodeQueries,
         workload::{
             ADOPTS, APPLICATION, CHECK, CLUSTER, GROUP, MACHINE, PASS, PRESENCE, PROVIDER,
-            REPLACES_LABEL, RESOURCE_ID, RETAINED, TEMPLATE_LABEL, called,
+            REPLACES_LABEL, RETAINED, TEMPLATE_LABEL, called,
         },
     },
     store::{
@@ -143,7 +145,7 @@ pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
-        .or_else(|| changes.iter().find_map(|it| mistaken_adoption(facts, txn, after, it)))
+        .or_else(|| adoption::mistake(facts, txn, (after, &changes), is_urgent))
         .or_else(|| changes.iter().find_map(|it| crowding_adoption(facts, after, it)))
         .or_else(|| shared_outlet([store, after], &changes))
 }
@@ -258,40 +260,6 @@ pub fn may_destroy(store: &Store, group: &Object, machine: &Object) -> bool {
         && !is_undrainable(machine)
 }
 
-/// A machine that adopts the resource of another destroys it when it is deleted. One that has a
-/// resource keeps it whatever `adopts` says, and destroys that one.
-fn mistaken_adoption(
-    facts: Facts<'_>,
-    txn: &Txn,
-    after: &Store,
-    change: &Change,
-) -> Option<String> {
-    let machine = change.object();
-    let id = machine.cfg.text(ADOPTS).filter(|id| {
-        after.workload_kind(&machine.key) == Some(MACHINE)
-            && change.before().is_none_or(|it| it.cfg.text(ADOPTS) != Some(id))
-    })?;
-    let resource = |of: &Object| facts.seen.get(&of.uid)?.value(RESOURCE_ID)?.as_str();
-    // A rollback may bring back a mistyped id, and is not expected to exchange the resource.
-    let is_undo = txn.ops.iter().any(|op| matches!(op, Op::Undo { .. }));
-    if let Some(held) = resource(machine).filter(|it| *it != id && !is_undo) {
-        return Some(format!(
-            "{} already is {held}, and would stay that; to release {held}, check that no group \
-             deletes it as an orphan, run `kraken delete machine/{} --force`, and remove its tag \
-             at the provider",
-            machine.key,
-            called(&machine.key)
-        ));
-    }
-    let holder = after.of_kind(MACHINE).find(|it| {
-        it.uid != machine.uid
-            && it.cfg.get("/provider") == machine.cfg.get("/provider")
-            && [resource(it), it.cfg.text(ADOPTS)].contains(&Some(id))
-    })?;
-    let name = if after.shows(holder) { holder.key.to_string() } else { "in use".to_owned() };
-    Some(format!("{id} is already {name}; check the id"))
-}
-
 /// A group that gets a machine beyond its size destroys that one or another.
 fn crowding_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option<String> {
     let machine = change.object();
@@ -313,15 +281,21 @@ fn crowding_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option
         replicas().filter(|it| replaced(it).is_none_or(|it| !is_replica(group, it))).count();
     let size = size_at(group, facts.now).filter(|size| *size < count)?;
     let is_scaled = ["/schedule/", "/track/"].iter().any(|it| group.cfg.below(it).next().is_some());
-    let remedy = if is_scaled {
-        let name = called(&group.key);
+    let name = called(&group.key);
+    let remedy = if group.cfg.count("/sizeMax").is_some_and(|most| most < count as u64) {
+        format!("first raise its limit: `kraken set group/{name} sizeMax={count}`")
+    } else if is_scaled {
         format!(
             "first remove its schedule and metric: \
              `kraken set group/{name} size={} schedule- track-`",
             count - 1
         )
     } else {
-        format!("set its size to {count} in the same write")
+        format!(
+            "set its size to {count} in the same write, or leave {} out if the group has \
+             replaced it",
+            machine.key
+        )
     };
     Some(format!(
         "{} has the size {size}, so it would destroy a machine to make room; {remedy}",

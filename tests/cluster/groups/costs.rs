@@ -465,13 +465,17 @@ async fn a_machine_adopts_neither_the_resource_of_another_nor_a_second_one() -> 
             .await?;
         // An id that does not exist can be corrected.
         fleet.apply(&machine("typo")).await?;
+        shell.soon("kraken get machine a -o yaml", "presence: ABSENT").await?;
         let set = "kraken set machine/default/a adopts";
         shell.fails(&format!("{set}={id}"), "is already machine default/web-").await?;
         let before = fleet.find("machine", "map(.revision) | max").await?;
         shell.run(&format!("{set}=x; kraken wait machine a")).await?;
         shell.run(&format!("kraken rollback {before} --all --plan")).await?;
         shell
-            .fails(&format!("{set}=y 2> refusal || {{ cat refusal >&2; false; }}"), "already is x")
+            .fails(
+                &format!("{set}=y 2> refusal || {{ cat refusal >&2; false; }}"),
+                "already has the resource x",
+            )
             .await?;
         shell.says(&format!("eval $(cut -sd'`' -f2 refusal) --yes; {COUNT}"), "<3>").await
     })
@@ -483,18 +487,92 @@ async fn a_second_provider_of_one_account_does_not_adopt_a_machine_of_the_first(
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;
         fleet.web(ONE).await?;
-        fleet.provider("west").await?;
-        shell.run("rm -rf west; ln -s east west").await?;
         let id = fleet.find("machine", ".[0].dsc.resourceId").await?;
         let before = shell.run("cat east/*").await?;
+        // Members cannot tell before the new provider has listed its resources.
+        let cfg = format!("module: command, command: [{PROVIDER}, $PWD/east], listMs: 0");
+        let machine = format!("{{kind: machine, name: a, cfg: {{provider: west, adopts: {id}}}}}");
         fleet
-            .apply(&format!("{{kind: machine, name: a, cfg: {{provider: west, adopts: {id}}}}}"))
+            .apply(&format!("{{kind: provider, name: west, cfg: {{{cfg}}}}}\n---\n{machine}"))
             .await?;
         shell.soon("kraken describe machine a", "belongs to another machine").await?;
         shell.run("kraken delete machine a --yes; kraken wait machine a --for deleted").await?;
         shell.run(WAIT).await?;
         assert_eq!(shell.run("cat east/*").await?, before);
         Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_on_another_node_does_not_adopt_a_machine_of_the_same_account() -> Result<()> {
+    with(1, 1, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(ONE).await?;
+        let id = fleet.find("machine", ".[0].dsc.resourceId").await?;
+        let provider = |name: &str, folder: &str| {
+            let cfg = format!("module: command, command: [{PROVIDER}, $PWD/{folder}], via: n1");
+            format!("{{kind: provider, name: {name}, cfg: {{{cfg}, listMs: 0}}}}")
+        };
+        let machine =
+            |at: &str| format!("{{kind: machine, name: a, cfg: {{provider: {at}, adopts: {id}}}}}");
+        let both = format!("{}\n---\n{}", provider("west", "east"), machine("west"));
+        shell.fails(&applying(&both), "at another provider; check the id").await?;
+        fleet.apply(&provider("west", "east")).await?;
+        shell.run("kraken wait provider/west").await?;
+        shell.fails(&applying(&machine("west")), "is already machine default/web-").await?;
+        // Another account may use the same id.
+        shell.run(&format!(r#"mkdir south; echo '{{"id": "{id}"}}' > south/{id}.json"#)).await?;
+        fleet.apply(&provider("south", "south")).await?;
+        shell.run("kraken wait provider/south").await?;
+        shell.fails(&applying(&machine("south")), "apply with --now").await?;
+        shell.run(&applying(&machine("south")).replacen("apply", "apply --now", 1)).await?;
+        shell.run("kraken wait machine a").await?;
+        // No listing can tell while neither has tagged the resource.
+        let twice = "{kind: machine, name: x, cfg: {provider: east, adopts: old}}\n---\n\
+                     {kind: machine, name: y, cfg: {provider: west, adopts: old}}";
+        shell.fails(&applying(twice), "old is already machine default/").await?;
+        // The id of this one is unknown, and a new provider has not listed anything.
+        shell.run("kraken freeze --all").await?;
+        fleet.apply("{kind: machine, name: z, cfg: {provider: east}}").await?;
+        let new = "{kind: machine, name: b, cfg: {provider: north, adopts: other}}";
+        let both = format!("{}\n---\n{new}", provider("north", "east"));
+        shell.fails(&applying(&both), "apply the provider first").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopts_does_not_change_while_the_resource_of_a_machine_is_unknown() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        shell.run("kraken set provider/east 'command=[\"false\"]' --yes").await?;
+        fleet.apply("{kind: machine, name: a, cfg: {provider: east, adopts: x}}").await?;
+        shell.fails("kraken set machine/default/a adopts=y", "may already have a resource").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_manifest_of_an_adoption_can_be_applied_again() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        fleet.web(&format!("{ONE}, sizeMax: 1")).await?;
+        shell.run(r#"echo '{"id": "old"}' > new; mv new east/old.json"#).await?;
+        let machine = "{kind: machine, name: a, owner: group/default/web, labels: {disk: big}, \
+                       cfg: {adopts: old}}";
+        shell.fails(&applying(machine), "`kraken set group/default/web sizeMax=2`").await?;
+        let group = ONE.replace("size: 1", "size: 2");
+        let site = format!("{{kind: group, name: web, cfg: {{{group}}}}}\n---\n{machine}");
+        fleet.apply(&site).await?;
+        shell.run(WAIT).await?;
+        let before = fleet.find("machine", "map([.revision, .labels])").await?;
+        fleet.apply(&site).await?;
+        assert_eq!(fleet.find("machine", "map([.revision, .labels])").await?, before);
+        fleet.apply(&site.replace("disk: big", "rack: r1")).await?;
+        let labels = fleet.find("machine @rack=r1", ".[0].labels | [.group, .disk, .rack]").await?;
+        assert_eq!(labels, r#"["web",null,"r1"]"#);
+        shell.says(&format!("{WAIT}; {COUNT}"), "<2>").await
     })
     .await
 }
