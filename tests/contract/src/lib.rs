@@ -7,6 +7,10 @@ use {actix::Actor, kraken::run, kraken_actors::module, kraken_engine::manifest};
 
 #[cfg(test)]
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
+#[path = "../../cluster/releases/38c28c45/lamp.rs"]
+mod lamp_of_38c28c45;
+#[cfg(test)]
+#[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/6fce232/lamp.rs"]
 mod lamp_of_6fce232;
 #[cfg(test)]
@@ -17,6 +21,14 @@ mod lamp_of_d7cf694;
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/f904faa/lamp.rs"]
 mod lamp_of_f904faa;
+#[cfg(test)]
+#[expect(
+    dead_code,
+    unreachable_pub,
+    reason = "a program of its own, of which the module is wanted"
+)]
+#[path = "../../cluster/releases/38c28c45/skeleton.rs"]
+mod skeleton_of_38c28c45;
 #[cfg(test)]
 #[expect(dead_code, reason = "a program of its own, of which the module is wanted")]
 #[path = "../../cluster/releases/6fce232/skeleton.rs"]

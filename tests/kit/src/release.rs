@@ -28,6 +28,8 @@ use crate::{
 
 /// The nodes whose folders are kept.
 const NODES: [&str; 4] = ["m1", "m2", "m3", "n1"];
+/// The member that is killed instead of stopped.
+const KILLED: &str = "m1";
 /// The folders, packed.
 const FOLDERS: &str = "nodes.tar.gz";
 /// All Cfg as the release saved it.
@@ -77,7 +79,13 @@ impl Release {
         fs::write(self.folder.join(OPTIONS), options::of(program)?)?;
         let nowhere = tempfile::tempdir()?;
         fs::create_dir(nowhere.path().join("proc"))?;
-        let mut cluster = TestCluster::start(program, &anywhere(nowhere.path())).await?;
+        let mut cluster = TestCluster::prepare(program, &anywhere(nowhere.path()))?;
+        // It takes no snapshot, so whoever opens its folder must apply all writes from the log.
+        cluster.job_mut(KILLED)?.set_env("KRAKEN_RAFT_SNAPSHOT_ENTRIES", "100000");
+        for node in NODES {
+            cluster.start_node(node)?;
+        }
+        cluster.ready().await?;
         for request in self.requests(WRITES)? {
             let what = format!("{} {}", request.method, request.path);
             // Modules are declared a moment after the first member leads.
@@ -98,7 +106,8 @@ impl Release {
         }
         let backup = backup.to_str().context("the folder's name is no text")?;
         cluster.cli().run(&["cluster", "snapshot", "save", backup]).await?;
-        for node in NODES {
+        cluster.kill9(KILLED)?;
+        for node in NODES.into_iter().filter(|node| *node != KILLED) {
             cluster.terminate(node, PATIENCE).await?;
         }
         self.pack(&cluster)?;
