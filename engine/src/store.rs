@@ -43,7 +43,7 @@ use imbl::OrdSet;
 use serde::Deserialize;
 
 pub use self::{
-    access::{HIDDEN, may_open},
+    access::{HIDDEN, may_change_files, may_open},
     check::{digest_of, digest_of_changes},
     commit::Commit,
     freeze::{FREEZES_MAX, Freeze, Scope},
@@ -95,6 +95,9 @@ pub struct Store {
     staging: Part<staging::Staging>,
     /// Whose rights hold for reads and writes; none in the store that is replicated.
     view: Option<Arc<View>>,
+    /// Whether this copy judges a request before it is proposed. It then also applies the rules
+    /// that entries in the log may predate.
+    is_admitting: bool,
 }
 
 /// The feature level that this release knows. Whoever changes what apply does, or adds a command or
@@ -195,6 +198,7 @@ impl Default for Store {
             profiles: Part::default(),
             staging: Part::default(),
             view: None,
+            is_admitting: false,
         }
     }
 }

@@ -12,8 +12,8 @@ mod templates;
 
 use std::sync::Arc;
 
-pub use self::paths::may_open;
 pub(super) use self::paths::names_secret;
+pub use self::paths::{may_change_files, may_open};
 use super::{Freeze, Scope, Store, freeze::scopes, history::Record};
 use crate::model::{
     command::{Command, Op, Proposal, Refusal, Targets},
@@ -37,7 +37,7 @@ impl Store {
 
     /// The store as a caller sees it.
     pub fn seen_by(&self, view: Arc<View>) -> Self {
-        Self { view: Some(view), ..self.clone() }
+        Self { view: Some(view), is_admitting: true, ..self.clone() }
     }
 
     /// Whether an object, as it is or was, exists for who looks.

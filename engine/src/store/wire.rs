@@ -208,6 +208,7 @@ impl TryFrom<Stored> for Store {
             profiles: stored.profiles.into(),
             staging: stored.staging.into(),
             view: None,
+            is_admitting: false,
         };
         store.restore_policies(stored.ledger);
         store.retain_used_profiles();

@@ -12,7 +12,7 @@ use kraken_engine::{
         security::{Proof, Security, Verb, View},
         span::Micros,
     },
-    store::Store,
+    store::{Store, may_change_files},
 };
 use kraken_types::headers::{AUTHOR_HEADER, REQUEST_HEADER, TRACEPARENT_HEADER};
 use warp::{
@@ -163,7 +163,11 @@ impl Call {
         let (view, is_exempt) = (self.rights(&security)?, security.exempts(by));
         let mut verbs = view.grants.iter().flat_map(|grant| &grant.rule.verbs);
         let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit | Verb::Plan));
-        if is_exempt && view.grants.is_empty() || !is_exempt && writes {
+        // Apply does not check the state of files, because earlier releases accepted such writes.
+        let has_files =
+            proposal.command.txn().is_some_and(|it| it.ops.iter().any(may_change_files));
+        let is_judged_by_apply = writes && (!has_files || view.is_admin());
+        if is_exempt && view.grants.is_empty() || !is_exempt && is_judged_by_apply {
             return Ok(());
         }
         // In a box, or the future of every write would have room for copies of the store.

@@ -334,7 +334,10 @@ END
   kraken set n2 mode=observe files/kept/{state=PRESENT,content=x}
   says -private kraken drift n2
   soon says 'content differs*may not run' as "$operator" kraken drift n2
-  says 'estimate: you may not run' as "$operator" kraken set n2 files/kept/state=ABSENT --plan
+  exits 4 run as "$operator" kraken set n2 files/kept/state=ABSENT --plan
+  kraken role set planner --verbs read,plan
+  says 'estimate: you may not run' as "$(kraken token create --for program --name planner --role planner)" \
+    kraken set n2 files/kept/state=ABSENT --plan
   [[ $(as "$operator" kraken drift n2) != *private* ]]
   exits 4 run as "$operator" kraken set n2 mode=enforce
   exits 4 run as "$operator" kraken resource saved n2 files/kept

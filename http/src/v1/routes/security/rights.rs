@@ -60,6 +60,7 @@ async fn can(mut call: Call) -> Answer {
     no_query(&mut call)?;
     let store = call.read(Consistency::Linearizable, Store::clone).await?;
     let view = call.rights(store.security())?;
+    let store = store.seen_by(view.clone());
     let found =
         |grant: Option<&Grant>| grant.map(source).ok_or(format!("no role grants {verb} there"));
     let decided = match object {
