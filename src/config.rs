@@ -119,6 +119,8 @@ pub(crate) struct Node {
     pub(crate) data: PathBuf,
     /// What selectors select it by.
     pub(crate) labels: Labels,
+    /// Whether the user who owns a TCP connection on this machine counts as its caller.
+    pub(crate) trust_local_users: bool,
 }
 
 /// One place where others come in.
@@ -351,7 +353,7 @@ impl Krake {
 
 impl Default for Node {
     fn default() -> Self {
-        Self { name: None, data: DATA.into(), labels: Labels::new() }
+        Self { name: None, data: DATA.into(), labels: Labels::new(), trust_local_users: false }
     }
 }
 
@@ -492,10 +494,11 @@ mod tests {
 
     const DOCUMENTED: &str = include_str!("../examples/kraken.toml");
     /// The same file of each earlier release.
-    const RELEASED: [&str; 3] = [
+    const RELEASED: [&str; 4] = [
         include_str!("../tests/cluster/releases/d7cf694/kraken.toml"),
         include_str!("../tests/cluster/releases/6fce232/kraken.toml"),
         include_str!("../tests/cluster/releases/f904faa/kraken.toml"),
+        include_str!("../tests/cluster/releases/38c28c45/kraken.toml"),
     ];
 
     /// The documented file with its commented-out keys put in force.

@@ -17,7 +17,7 @@ use kraken_engine::{
         command::{Command, Outcome, Proposal, Refusal},
         id::Name,
         reach::Reach,
-        security::{By, Fingerprint, Operation, Security},
+        security::{By, Fingerprint, Mode, Operation, Security},
     },
     store::Store,
 };
@@ -54,6 +54,8 @@ pub struct RegistrarOptions {
     pub hosts: Vec<String>,
     /// Whether it listens on loopback only.
     pub is_local: bool,
+    /// The security mode of a cluster that it creates.
+    pub first_mode: Mode,
     /// The quorum.
     pub quorum: Arc<dyn Quorum>,
     /// What it knows of the fleet.
@@ -130,6 +132,14 @@ impl Registrar {
         self.tls().registry().anchors.version < self.tls().anchors().version
     }
 
+    /// Whether it serves only root and its own user, because no cluster has roles for others yet.
+    /// Anybody else could make it create, join or restore a cluster that they control.
+    pub fn is_owner_only(&self) -> bool {
+        self.options.first_mode == Mode::Required
+            && self.tls().mode() != Mode::Required
+            && (self.tls().is_founding() || self.options.quorum.status().cluster.is_none())
+    }
+
     /// The root key that a registry is sealed with.
     pub fn root(&self, security: &Security) -> Result<RootKey, RegistrarError> {
         let id =
@@ -180,7 +190,8 @@ impl Registrar {
         }
     }
 
-    fn engine(&self) -> By {
+    /// The member itself as a caller.
+    pub fn engine(&self) -> By {
         By::engine(&self.options.node)
     }
 }

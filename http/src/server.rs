@@ -171,7 +171,7 @@ pub fn serve_with_compat(
             Acceptor::new((krake::routes(&shared, advertised), Listener::Krake), &permits, &shared),
         )
     });
-    let local = shared.limits.socket.as_deref().and_then(unix::Socket::bind);
+    let local = shared.limits.socket.as_deref().and_then(|it| unix::Socket::bind(it, local_addr));
     let task = task::spawn(async move {
         let others = socket.map(|socket| accept(socket, None, beside)).into_iter().chain(krake);
         tokio::join!(accept(listener, local, main), futures_util::future::join_all(others));
@@ -189,6 +189,7 @@ async fn accept(listener: TcpListener, local: Option<unix::Socket>, acceptor: Ac
             () = shutdown.cancelled() => break,
             accepted = listener.accept() => accepted.map(|(it, from)| acceptor.admit(it, from)),
             accepted = unix::accept(local.as_ref()) => accepted.map(|it| acceptor.admit_local(it)),
+            published = unix::publish(local.as_ref()) => published,
         };
         if let Err(error) = accepted {
             // Of one connection, or out of descriptors: those that end give theirs back.

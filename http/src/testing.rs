@@ -93,6 +93,7 @@ impl Fixture {
         let (state_handle, spans) = (state.clone(), Spans::default());
         let mut options = kraken_tls::Options::new(name.as_str(), Class::Member);
         options.folder = Some(folder.path().join(IDENTITY_FOLDER));
+        options.trust_local_users = true;
         let tls = Tls::open(options).map_err(|_| refused("no identity"))?;
         quorum.tell(tls.clone());
         let registrar = Registrar::new(RegistrarOptions {
@@ -102,6 +103,7 @@ impl Fixture {
             tls,
             hosts: ["localhost", "127.0.0.1"].map(str::to_owned).into(),
             is_local: true,
+            first_mode: kraken_engine::model::security::Mode::Open,
             quorum: quorum.clone(),
             state: state.clone(),
             clock,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use kraken_actors::{registrar::IDENTITY_FOLDER, task};
-use kraken_engine::model::security::Class;
+use kraken_engine::model::security::{Class, Mode};
 use kraken_tls::{Options, Protocol, Tls, TokenSource, web::Certificate};
 
 use crate::{
@@ -41,6 +41,7 @@ pub(crate) fn open(daemon: &Daemon, class: Class) -> Result<Tls, Failure> {
         folder: Some(config.node.data.join(IDENTITY_FOLDER)),
         token: token.clone(),
         insecure: insecure.map(|(protocol, _)| protocol).collect(),
+        trust_local_users: config.node.trust_local_users,
         ..Options::new(daemon.name.as_str(), class)
     };
     let tls = Tls::open(options).context("cannot read this node's identity")?;
@@ -54,11 +55,15 @@ pub(crate) fn open(daemon: &Daemon, class: Class) -> Result<Tls, Failure> {
     Ok(tls)
 }
 
-/// Whether a cluster that this member founds has security enabled.
-pub(crate) fn is_secure(config: &Config) -> bool {
-    let (all, needs_tls) =
-        (listeners(config), |it: &Listener| !it.insecure && !it.listen.ip().is_loopback());
-    all.iter().all(|(_, it)| !it.insecure) || all.iter().any(|(_, it)| needs_tls(it))
+/// The security mode of a cluster that this member creates.
+pub(crate) fn first_mode(config: &Config) -> Mode {
+    let all = listeners(config).map(|(_, listener)| listener);
+    let needs_tls = |it: &&Listener| !it.insecure && !it.listen.ip().is_loopback();
+    match all.iter().any(|it| it.insecure) {
+        false if !config.old.insecure => Mode::Required,
+        true if !all.iter().any(needs_tls) => Mode::Open,
+        _ => Mode::Enabled,
+    }
 }
 
 /// Whether only this machine can reach the member.

@@ -16,6 +16,7 @@ use kraken_engine::{
     model::{
         command::{Outcome, PROPOSAL_BYTES_MAX, Proposal},
         id::{ClusterId, Epoch, MemberId, Name, Revision},
+        security::Mode,
     },
     store::{Store, history::Record},
 };
@@ -48,7 +49,8 @@ const NODE_WITHIN: Duration = Duration::from_secs(5);
 impl RaftQuorum {
     /// Puts a member behind the port.
     pub(crate) fn new(raft: Handle, tls: Tls, name: Name, config: &Config) -> Arc<Self> {
-        let (is_secure, has_init) = (identity::is_secure(config), config.cluster.init);
+        let (is_secure, has_init) =
+            (identity::first_mode(config) != Mode::Open, config.cluster.init);
         Arc::new(Self { raft, tls, name, is_secure, has_init })
     }
 

@@ -171,6 +171,7 @@ fn api(daemon: &Daemon, node: &Node, quorum: Arc<RaftQuorum>, spans: Spans, tls:
         tls,
         hosts: identity::hosts(daemon),
         is_local: identity::is_local(&daemon.config),
+        first_mode: identity::first_mode(&daemon.config),
         quorum: quorum.clone(),
         state: node.state().clone(),
         clock: daemon.clock,

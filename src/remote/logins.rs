@@ -1,4 +1,4 @@
-//! What the command line proves itself with: a token from the environment, or the key of a login.
+//! What the command line proves itself with: a token, the key of a login, or its local user.
 //!
 //! Each login is a folder beside the contexts, with a file that lists the servers that it is for.
 
@@ -98,6 +98,7 @@ pub(crate) fn with_tls(servers: &[impl AsRef<str>]) -> Vec<String> {
 /// A client with the credentials that there are for its servers. Who is logged in always uses TLS.
 pub(crate) fn client(servers: Vec<String>, mut settings: Settings) -> Result<Client, Failure> {
     let mut credentials = credentials()?;
+    credentials.local_user = true;
     credentials.key =
         find_by_any(&servers).map(|login| open(&login, TokenSource::None)).transpose()?;
     // The credential names the caller; the local user name would only mislead.

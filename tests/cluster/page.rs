@@ -196,7 +196,8 @@ async fn every_view_is_shown_read_and_linked() -> Result<()> {
     for done in ["freeze", "thaw", "retry"] {
         scene.post(&format!("/v1/{done}"), &n1).await?;
     }
-    for line in ["frozen by testkit (n1)", "thawed", "retry requested; failure counts reset"] {
+    let frozen = format!("frozen by {} (n1)", author("testkit")?);
+    for line in [&frozen, "thawed", "retry requested; failure counts reset"] {
         let lines = "[...document.querySelectorAll('.history .changes li')]";
         let is_told = format!("{lines}.some(({{textContent}}) => textContent === {})", json!(line));
         page.until(&format!("its history tells {line:?}"), &is_told).await?;
@@ -321,14 +322,14 @@ async fn what_is_done_is_planned_confirmed_and_guarded() -> Result<()> {
     page.shows("night").await?;
     page.click_text("Freeze…").await?;
     page.click("dialog button[type=submit]").await?;
-    page.shows("by ada").await?;
+    page.shows(&format!("by {}", author("ada")?)).await?;
     page.until(
         "it is frozen",
         "document.querySelector('h1 ~ .badges .phase').dataset.phase === 'Frozen'",
     )
     .await?;
     let frozen = edge.node("c01").await?.frozen.context("it is frozen")?;
-    assert_eq!((frozen.by.as_str(), frozen.scope.as_str()), ("ada", "c01"));
+    assert_eq!((frozen.by.as_str(), frozen.scope.as_str()), (author("ada")?.as_str(), "c01"));
     page.click_text("Thaw…").await?;
     page.shows("Next steps").await?;
     page.until(
@@ -638,4 +639,10 @@ async fn image_is_shown_with_its_nodes(scene: &Scene) -> Result<()> {
         scene.page.shows(text).await?;
     }
     Ok(())
+}
+
+/// What the history calls the user of the test, if a request claims this name.
+fn author(claimed: &str) -> Result<String> {
+    let user = nix::unistd::User::from_uid(nix::unistd::Uid::current())?.context("no such user")?;
+    Ok(format!("local/{} ({claimed})", user.name))
 }

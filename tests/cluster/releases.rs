@@ -84,6 +84,7 @@ async fn wait_does_not_accept_the_status_of_an_older_agent_before_its_restart() 
     cluster.terminate("n1", PATIENCE).await?;
     fs::remove_file(&link)?;
     symlink(old, &link)?;
+    cluster.distrust_local_users("n1")?;
     cluster.start_node("n1")?;
     crate::healing::restart_without_files(&mut cluster).await?;
     cluster.pass()

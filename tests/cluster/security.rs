@@ -1,6 +1,7 @@
 //! Security, as the command line, curl, openssl and a browser find it.
 
 mod authority;
+mod local;
 mod nodes;
 mod people;
 mod power;
@@ -24,6 +25,8 @@ use crate::KRAKEN;
 /// How long anything may take on a busy machine.
 const BOUND: Duration = Duration::from_mins(1);
 
+const NOBODY: &str = "setpriv --reuid nobody --regid nogroup --clear-groups";
+
 fn has_clients() -> Result<bool> {
     needs("curl and openssl", tool::has("curl") && tool::has("openssl"))
 }
@@ -31,9 +34,21 @@ fn has_clients() -> Result<bool> {
 /// A cluster in which security is required, and the shell of its owner.
 async fn required(shape: &Shape) -> Result<(TestCluster, Shell)> {
     let cluster = TestCluster::start(KRAKEN, shape).await?;
-    cluster.require_security().await?;
     let shell = cluster.shell()?;
     Ok((cluster, shell))
+}
+
+/// Starts a prepared cluster in the mode `enabled`, in which earlier releases created theirs.
+async fn start_enabled(cluster: &mut TestCluster) -> Result<()> {
+    cluster.job_mut("m1")?.set_env("KRAKEN_OLD_INSECURE", "true");
+    for node in cluster.members().into_iter().chain(cluster.leaves()) {
+        cluster.start_node(&node)?;
+    }
+    cluster.ready().await?;
+    cluster.terminate("m1", BOUND).await?;
+    cluster.job_mut("m1")?.set_env("KRAKEN_OLD_INSECURE", "false");
+    cluster.start_node("m1")?;
+    cluster.ready().await
 }
 
 /// The shell of a user who has a role and has logged in.

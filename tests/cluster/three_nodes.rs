@@ -104,7 +104,7 @@ fn record(socket: UnixDatagram) -> Arc<Mutex<String>> {
 }
 
 impl Site {
-    fn build(example: &str) -> Result<Self> {
+    fn build() -> Result<Self> {
         let lock = Lock::share()?;
         let folder = tempfile::Builder::new().prefix("kraken-site-").tempdir()?;
         let mut hosts = Vec::new();
@@ -122,9 +122,9 @@ impl Site {
             _lock: lock,
         };
         for member in MEMBERS {
-            site.install(member, "server", &format!("{example}/{member}.toml"))?;
+            site.install(member, "server", &format!("{EXAMPLE}/{member}.toml"))?;
         }
-        site.install("n1", "agent", &format!("{example}/leaf.toml"))?;
+        site.install("n1", "agent", &format!("{EXAMPLE}/leaf.toml"))?;
         Ok(site)
     }
 
@@ -150,6 +150,16 @@ impl Site {
         let job = job.env("NOTIFY_SOCKET", socket).env("WATCHDOG_USEC", "2000000");
         self.notices.insert(host.to_owned(), record(notice));
         self.jobs.insert(host.to_owned(), job);
+        Ok(())
+    }
+
+    /// Changes the configuration files as the manual says for a trusted network.
+    fn trust_the_network(&self) -> Result<()> {
+        for host in self.jobs.keys() {
+            let file = self.folder.path().join(host).join("kraken.toml");
+            let text = fs::read_to_string(&file)?.replace("\nlisten", "\ninsecure = true\nlisten");
+            fs::write(file, text.replace("\ntoken_file", "\n#token_file"))?;
+        }
         Ok(())
     }
 
@@ -202,8 +212,8 @@ fn url(member: &str) -> Result<String> {
 fn listen(member: &str) -> Result<String> {
     let file = Path::new(EXAMPLE).join(format!("{member}.toml"));
     let table: toml::Table = fs::read_to_string(&file)?.parse()?;
-    let listen = table.get("http").and_then(|http| http.get("listen")?.as_str());
-    Ok(listen.with_context(|| format!("{} has no http.listen", file.display()))?.to_owned())
+    let listen = table.get("http").and_then(|http| http.get("advertise")?.as_str());
+    Ok(listen.with_context(|| format!("{} has no http.advertise", file.display()))?.to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,7 +221,8 @@ async fn three_machines_form_a_quorum_that_outlives_a_pulled_cable() -> Result<(
     if !needs("root, to make network namespaces", is_root())? {
         return Ok(());
     }
-    let mut site = Site::build(EXAMPLE)?;
+    let mut site = Site::build()?;
+    site.trust_the_network()?;
     // In the order in which it must not matter: the founder last.
     for host in ["n1", "m3", "m2", "m1"] {
         site.jobs.get_mut(host).context("no such host")?.start()?;
@@ -282,7 +293,7 @@ async fn machines_join_by_token_and_answer_strangers_only_with_tls() -> Result<(
     if !needs("root and curl", is_root() && tool::has("curl"))? {
         return Ok(());
     }
-    let mut site = Site::build(&EXAMPLE.replace("three_nodes", "with_tls"))?;
+    let mut site = Site::build()?;
     let shell = Shell::new(KRAKEN.as_ref(), site.folder.path())?;
     let root = shell.with("ON_M1", site.lab.host("m1")?.prefix().join(" "));
     site.jobs.get_mut("m1").context("no such host")?.start()?;
@@ -304,7 +315,7 @@ async fn machines_join_by_token_and_answer_strangers_only_with_tls() -> Result<(
     root.soon("$ON_M1 kraken security status", "4 Active plain: none").await?;
     shell.says(&format!("curl -s {}/v1/nodes", url("m1")?), "tls_required").await?;
     root.soon("$ON_M1 kraken cluster status -o json | grep -c '\"voter\": true'", "3").await?;
-    root.soon("$ON_M1 kraken security require", "").await?;
+    root.says("$ON_M1 kraken security status", "mode: required").await?;
     root.run("$ON_M1 kraken binding set admins user/ann --role admin").await?;
     root.run("$ON_M1 kraken token create --for user --user ann > ann.token").await?;
 

@@ -104,7 +104,6 @@ async fn the_files_of_kubernetes_and_of_earlier_systems_are_read() -> Result<()>
         (&server.cli, Book::new(stage.steady.clone()), stage.folder.path().join("a"));
     cli.run(&["cluster", "init"]).await?;
     server.sees(1).await?;
-    cli.run(&["security", "enable"]).await?;
     for (file, text) in [
         ("kadende.yml", KADENDE),
         ("typo.yml", &KADENDE.replace("size: 2", "szie: 2")),

@@ -58,6 +58,7 @@ impl Server {
         fs::create_dir(&folder)?;
         let (config, data) = (folder.join("kraken.toml"), folder.join("data"));
         let node = format!("[node]\nname = \"{name}\"\ndata = \"{}\"\n", data.display());
+        let node = node + "trust_local_users = true\n";
         let listeners = [("http", http), ("raft", raft), ("sync", sync)];
         let listeners = listeners.map(|(table, at)| format!("[{table}]\nlisten = \"{at}\"\n"));
         fs::write(&config, node + &listeners.concat() + more)?;

@@ -83,7 +83,7 @@ impl Steady {
     pub(crate) fn new() -> Result<Self> {
         let mut steady = Self::default();
         if let Some(user) = User::from_uid(Uid::current())? {
-            let name = user.name;
+            let name = format!("local/{}", user.name);
             steady = steady.also(format!("by {name}"), "by <user>");
             steady = steady.also(format!("{name} froze"), "<user> froze");
             steady = steady.also(format!("by: {name}"), "by: <user>");

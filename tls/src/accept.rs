@@ -30,7 +30,7 @@ use tokio_rustls::{
 use crate::{
     Peer, Places, Protocol, Stream, Tls,
     config::{self, Verifier},
-    local, now,
+    now,
     web::Certificate,
 };
 
@@ -108,7 +108,7 @@ impl Port {
         let place = is_counted.then(|| self.strangers.take(peer.address.ip()).ok_or_else(full));
         let _place = place.transpose()?;
         if self.protocol == Protocol::Http && peer.is_loopback {
-            peer.uid = local::uid_of(peer.address, tcp.local_addr()?).await;
+            peer.uid = self.tls.local_user(peer.address, tcp.local_addr()?).await;
         }
         timeout(patience, tcp.peek(&mut first)).await??;
         if first == [HANDSHAKE_RECORD] {
@@ -152,7 +152,7 @@ impl Port {
         };
         if protocol == Protocol::Enrol {
             if peer.is_loopback || peer.address.ip() == own.ip() {
-                peer.uid = local::uid_of(peer.address, own).await;
+                peer.uid = self.tls.local_user(peer.address, own).await;
             }
             let origin = self.origin(&peer);
             return self.tls.answer(Stream::secured(tls, peer), origin).await.map(|()| None);

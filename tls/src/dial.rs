@@ -135,13 +135,16 @@ impl Tls {
         verifier: Arc<Verifier>,
     ) -> Result<Stream, EnrolError> {
         tcp.set_nodelay(true)?;
-        let peer = Peer::of(&tcp)?;
+        let (mut peer, own) = (Peer::of(&tcp)?, tcp.local_addr()?);
         let config = config::client(protocol, self.keyring().shown(false), verifier.clone())?;
         let name = MEMBER_NAME.try_into().map_err(io::Error::other)?;
         // Boxed, as it is large and would stay part of whoever waits for it.
         let shaken = Box::pin(TlsConnector::from(config).connect(name, tcp)).await;
         match (shaken, verifier.verdict.get().cloned()) {
             (Ok(secured), Some(Ok(node))) => {
+                if protocol == Protocol::Enrol && peer.is_loopback {
+                    peer.uid = self.local_user(peer.address, own).await;
+                }
                 let (key, node) = (Some(node.key), Some(node));
                 Ok(Stream::secured(secured, Peer { is_tls: true, key, node, ..peer }))
             }

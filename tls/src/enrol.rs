@@ -218,12 +218,12 @@ impl Tls {
             && !self.is_member()
         {
             // The cluster may have been restored without its root key. A new token says so, and
-            // until security is required, so does being on the same machine.
-            let is_local = self.mode() != Mode::Required && mark.is_none();
+            // so does a server of a trusted local user.
             let is_renamed = mark.is_some() && mark != keyring.state.token;
             trust = Trust::First(named);
             let again = self.reach(address, trust).await.ok();
-            let again = again.filter(|again| is_renamed || is_local && again.peer().is_loopback);
+            let again =
+                again.filter(|again| is_renamed || mark.is_none() && again.peer().is_owner());
             stream = again
                 .filter(|_| matches!(distrust, Distrust::WrongCa | Distrust::Expired))
                 .ok_or(distrust.into());

@@ -9,6 +9,7 @@ mod dial;
 mod enrol;
 mod keyring;
 mod local;
+mod locator;
 mod places;
 mod secured;
 mod stream;
@@ -42,6 +43,7 @@ pub use self::{
     enrol::{EnrolError, Responder},
     keyring::{Keyring, write_private},
     local::short_path,
+    locator::{Locator, connect_local},
     places::{Place, Places},
     stream::{Peer, Stream},
 };
@@ -61,6 +63,8 @@ pub struct Options {
     pub token: TokenSource,
     /// The protocols that it takes without TLS from any address, until security is required.
     pub insecure: Vec<Protocol>,
+    /// Whether the user who owns a TCP connection on this machine counts as its caller.
+    pub trust_local_users: bool,
 }
 
 /// Where a join token comes from.
@@ -111,8 +115,15 @@ impl fmt::Debug for Tls {
 impl Options {
     /// Without folder, labels or token.
     pub fn new(name: impl Into<String>, class: Class) -> Self {
-        let (labels, insecure) = (Labels::new(), Vec::new());
-        Self { name: name.into(), class, labels, folder: None, token: TokenSource::None, insecure }
+        Self {
+            name: name.into(),
+            class,
+            labels: Labels::new(),
+            folder: None,
+            token: TokenSource::None,
+            insecure: Vec::new(),
+            trust_local_users: false,
+        }
     }
 }
 
@@ -127,6 +138,11 @@ impl Tls {
     /// Who this process is.
     pub fn options(&self) -> Option<&Options> {
         self.0.options.as_ref()
+    }
+
+    /// Whether `node.trust_local_users` is set.
+    pub fn trusts_local_users(&self) -> bool {
+        self.options().is_some_and(|options| options.trust_local_users)
     }
 
     fn is_member(&self) -> bool {

@@ -16,6 +16,8 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
 };
 
+use crate::Tls;
+
 // From linux/netlink.h, linux/sock_diag.h and linux/inet_diag.h; see sock_diag(7).
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
@@ -25,6 +27,19 @@ const ANSWER_BYTES: usize = 88;
 const PORTS_AT: usize = 20;
 const UID_AT: usize = 80;
 const INODE_AT: usize = 84;
+
+impl Tls {
+    /// The user at the other end of a TCP connection on this machine, if local users are trusted.
+    /// By default they are not: a proxy or tunnel would lend its user to all of its clients.
+    pub(crate) async fn local_user(&self, peer: SocketAddr, own: SocketAddr) -> Option<u32> {
+        if self.trusts_local_users() { uid_of(peer, own).await } else { None }
+    }
+}
+
+/// Whether a user is root, or the user of this process.
+pub(crate) fn is_owner(uid: u32) -> bool {
+    uid == 0 || uid == rustix::process::geteuid().as_raw()
+}
 
 /// The uid of the socket at `peer` that is connected to `own`.
 pub(crate) async fn uid_of(peer: SocketAddr, own: SocketAddr) -> Option<u32> {
@@ -129,6 +144,8 @@ mod tests {
             assert_eq!((uid_of(peer, own).await, by_proc(peer, own)), (None, None));
             let unconnected = SocketAddr::new(own.ip(), 1);
             assert_eq!(uid_of(own, unconnected).await, None, "a listener is nobody's peer");
+            let any = if own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }.parse().unwrap();
+            assert_eq!((uid_of(own, any).await, by_proc(own, any)), (me, me));
         }
     }
 }

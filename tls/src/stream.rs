@@ -48,7 +48,7 @@ impl Peer {
 
     /// Whether it is root, or the user of this process.
     pub fn is_owner(&self) -> bool {
-        self.uid.is_some_and(|uid| uid == 0 || uid == rustix::process::geteuid().as_raw())
+        self.uid.is_some_and(crate::local::is_owner)
     }
 }
 

@@ -81,6 +81,9 @@ impl Registrar {
         if tls.is_founding() && tls.mode() == Mode::Open {
             self.enable(&self.engine()).await?;
         }
+        if tls.is_founding() && self.options.first_mode == Mode::Required {
+            self.change(&self.engine(), Operation::Mode(Mode::Required)).await?;
+        }
         if tls.registry().root.is_none() {
             return Ok(());
         }
@@ -112,7 +115,8 @@ impl Registrar {
         // A fleet on one machine is restored from its backup alone, as long as nothing is lost by
         // it.
         let security = tls.registry();
-        let is_plain = security.mode() != Mode::Required && !security.is_recovery_key_shown;
+        let is_plain = (security.mode() != Mode::Required || tls.trusts_local_users())
+            && !security.is_recovery_key_shown;
         if self.options.is_local && members.len() == 1 && is_plain && security.secrets.is_empty() {
             tracing::info!("the root key is missing and seals no secret: creating a new CA");
             return self.rotate(&self.engine(), Rotation::Lost).await;

@@ -247,6 +247,7 @@ impl Client {
         let http = kraken_outbound::Client::new(Options {
             trust: credentials.trust(),
             socket,
+            prefers_socket: credentials.local_user && credentials.bearer.is_none(),
             has_token: credentials.bearer.is_some(),
             ..Options::direct(settings.connect_timeout)
         });

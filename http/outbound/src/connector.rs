@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::{Ipv4Addr, SocketAddr},
     path::Path,
     pin::Pin,
     sync::Arc,
@@ -22,7 +23,7 @@ use hyper_util::{
     rt::TokioIo,
 };
 use kraken_engine::model::security::Class;
-use kraken_tls::{Protocol, Stream, Tls, short_path, web::Roots};
+use kraken_tls::{Protocol, Stream, Tls, connect_local, short_path, web::Roots};
 use tokio::{
     net::{TcpStream, UnixStream},
     time::timeout,
@@ -44,6 +45,15 @@ pub(crate) fn is_https(uri: &Uri) -> bool {
     uri.scheme_str() == Some("https")
 }
 
+/// The address of an `http://` URL, if it is known without DNS.
+fn plain_address(uri: &Uri) -> Option<SocketAddr> {
+    let ip = match uri.host().filter(|_| !is_https(uri))? {
+        "localhost" => Ipv4Addr::LOCALHOST.into(),
+        host => host.trim_matches(['[', ']']).parse().ok()?,
+    };
+    Some(SocketAddr::new(ip, uri.port_u16()?))
+}
+
 async fn connect_unix(socket: &Path) -> io::Result<Stream> {
     let (_directory, short) = short_path(socket)?;
     Stream::unix(UnixStream::connect(short).await?)
@@ -53,6 +63,12 @@ impl Connector {
     async fn connect(self, uri: Uri) -> Result<Pooled, ConnectError> {
         if !matches!(uri.scheme_str(), Some("http" | "https")) {
             return Err(ConnectError::unreachable("the URL must begin with http:// or https://"));
+        }
+        if self.0.prefers_socket
+            && let Some(server) = plain_address(&uri)
+            && let Some(stream) = connect_local(server).await
+        {
+            return Ok(Pooled { io: TokioIo::new(stream), is_forwarded: false });
         }
         let proxy = self.0.proxies.as_ref().and_then(|proxies| proxies.proxy_for(&uri));
         let is_forwarded = proxy.is_some() && !is_https(&uri);

@@ -30,6 +30,8 @@ pub struct Options {
     pub server_name: Option<String>,
     /// A Unix socket to connect to, whatever the URL.
     pub socket: Option<PathBuf>,
+    /// Whether plain HTTP to a member on loopback uses its Unix socket, which proves the user.
+    pub prefers_socket: bool,
     /// Whether requests carry a token. Plain HTTP is then refused, except on loopback.
     pub has_token: bool,
     /// The proxies to use.
@@ -45,6 +47,7 @@ impl Options {
             trust: Trust::System,
             server_name: None,
             socket: None,
+            prefers_socket: false,
             has_token: false,
             proxies: None,
         }

@@ -3,29 +3,35 @@
 use std::{
     fs::{self, Permissions},
     io,
+    net::SocketAddr,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
-use kraken_tls::{Stream, short_path};
+use kraken_tls::{Locator, Stream, short_path};
 use tokio::net::UnixListener;
 
 /// A listening socket, whose file goes with it.
 pub(super) struct Socket {
     listener: UnixListener,
     path: PathBuf,
+    locator: Option<Locator>,
 }
 
 impl Socket {
-    /// Not every file system has sockets, and a member serves without one.
-    pub(super) fn bind(path: &Path) -> Option<Self> {
+    /// Not every file system has sockets, and a member serves without one. `listen` is the
+    /// address by which the command line finds it.
+    pub(super) fn bind(path: &Path, listen: SocketAddr) -> Option<Self> {
         let bind = || {
             // The data folder is locked, so that a file here is left from a crash.
             drop(fs::remove_file(path));
             let (_folder, short) = short_path(path)?;
             let listener = UnixListener::bind(short)?;
             fs::set_permissions(path, Permissions::from_mode(0o660))?;
-            io::Result::Ok(Self { listener, path: path.to_owned() })
+            let locator = Locator::bind(listen, path).inspect_err(|error| {
+                tracing::warn!(%error, ?path, "the command line will need --server unix:PATH");
+            });
+            io::Result::Ok(Self { listener, path: path.to_owned(), locator: locator.ok() })
         };
         bind().inspect_err(|error| tracing::warn!(%error, ?path, "cannot listen there")).ok()
     }
@@ -41,6 +47,14 @@ impl Drop for Socket {
 pub(super) async fn accept(socket: Option<&Socket>) -> io::Result<Stream> {
     match socket {
         Some(socket) => Stream::unix(socket.listener.accept().await?.0),
+        None => std::future::pending().await,
+    }
+}
+
+/// Sends the path of the socket to the next client that looks for it.
+pub(super) async fn publish(socket: Option<&Socket>) -> io::Result<()> {
+    match socket.and_then(|it| it.locator.as_ref()) {
+        Some(locator) => locator.answer().await,
         None => std::future::pending().await,
     }
 }

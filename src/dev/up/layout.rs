@@ -263,7 +263,12 @@ impl Layout {
             let name = Name::new(&node.name).context("a node's name")?;
             let leaf = index.checked_sub(self.members.len());
             let labels = leaf.map(|leaf| self.labels(leaf)).transpose()?.unwrap_or_default();
-            config.node = config::Node { name: Some(name), data: node.data(), labels };
+            config.node = config::Node {
+                name: Some(name),
+                data: node.data(),
+                labels,
+                trust_local_users: true,
+            };
             let sim = Name::new("sim").context("a module's name")?;
             config.modules.insert(sim, simulation(node)?);
             let boot = self.members.get(index).and_then(|member| member.boot);

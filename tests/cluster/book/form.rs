@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 34] = [
+const TYPED: [(&str, &str); 35] = [
     ("examples/slurm", SLURM),
     ("image exec compute", "examples/slurm/check"),
     ("kraken rollback", SLURM),
@@ -44,6 +44,7 @@ const TYPED: [(&str, &str); 34] = [
     ("pdu=r1a", MACHINES),
     ("security enable", MANUAL),
     ("server.old", MANUAL),
+    ("sed -i -e", MANUAL),
     ("kraken agent pause", MANUAL),
     ("systemctl restart", MANUAL),
 ];
@@ -79,7 +80,7 @@ const NOT_RUN: [(&str, &str); 22] = [
 /// The largest number in a command that a test runs.
 const SMALL: u64 = 20;
 /// Programs whose options are not checked.
-const FOREIGN: [&str; 29] = [
+const FOREIGN: [&str; 30] = [
     "benches/images/serve",
     "benches/images/switch",
     "cd",
@@ -107,6 +108,7 @@ const FOREIGN: [&str; 29] = [
     "sleep",
     "source",
     "strip",
+    "sed",
     "systemctl",
     "target/mdbook/bin/mdbook",
 ];

@@ -287,8 +287,7 @@ impl Terminal {
     fn words(&self, said: &Path) -> Result<String> {
         let words = String::from_utf8_lossy(&fs::read(said)?).into_owned();
         let home = self.place.path().join("home").display().to_string();
-        let words = words.replace(&format!("by {}", self.user), "by root").replace(&home, "/root");
-        Ok(words.replace(&format!("{} froze", self.user), "root froze"))
+        Ok(words.replace(&format!("local/{}", self.user), "local/root").replace(&home, "/root"))
     }
 
     /// A command with what is so here in the place of what the page names: ports that are free, and

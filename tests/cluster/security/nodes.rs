@@ -145,10 +145,7 @@ async fn a_running_node_renews_its_certificate_after_twenty_days_and_keeps_its_k
     }
     let mut cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 2))?;
     let clocks = [(cluster.clock_file("n1")?, "+21d"), (cluster.clock_file("n2")?, "+19d")];
-    for node in ["m1", "n1", "n2"] {
-        cluster.start_node(node)?;
-    }
-    cluster.ready().await?;
+    super::start_enabled(&mut cluster).await?;
     let shell = cluster.shell()?;
     shell.run("cp -a n1/data/identity old1; cp -a n2/data/identity old2").await?;
     clocks.iter().try_for_each(|(file, later)| fs::write(file, later))?;

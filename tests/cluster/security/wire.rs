@@ -11,10 +11,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::{BOUND, has_clients, required, user};
+use super::{BOUND, NOBODY, has_clients, required, start_enabled, user};
 use crate::KRAKEN;
-
-const NOBODY: &str = "setpriv --reuid nobody --regid nogroup --clear-groups";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ports_speak_tls_13_and_want_a_key_that_fits() -> Result<()> {
@@ -102,7 +100,8 @@ async fn pages_of_other_sites_cannot_use_a_browser_on_a_member() -> Result<()> {
     if !has_clients()? {
         return Ok(());
     }
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    let mut cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 0))?;
+    start_enabled(&mut cluster).await?;
     let shell = cluster.shell()?;
     for (request, expected) in [
         ("-H 'Host: evil.example' $HTTP/v1/nodes", "421 Misdirected"),
@@ -126,7 +125,8 @@ async fn a_local_user_is_counted_and_then_needs_a_binding() -> Result<()> {
     if !has_clients()? || !needs("root, to be somebody else", is_root())? {
         return Ok(());
     }
-    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 1)).await?;
+    let mut cluster = TestCluster::prepare(KRAKEN, &Shape::of(1, 1))?;
+    start_enabled(&mut cluster).await?;
     let (shell, list) = (cluster.shell()?, format!("{NOBODY} curl -s $HTTP/v1/nodes"));
     shell.says(&list, r#""n1""#).await?;
     shell

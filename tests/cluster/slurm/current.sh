@@ -56,7 +56,7 @@ setpriv --reuid munge --regid munge --clear-groups munged --force
 slurmctld
 slurmd_with File=/dev/zero
 echo 'modules.power.command = ["/srv/power"]' >m1.toml
-kraken server --name m1 --data m1 -s cluster.init=true --config m1.toml &>m1.log &
+kraken server --name m1 --data m1 -s cluster.init=true -s node.trust_local_users=true --config m1.toml &>m1.log &
 soon kraken get nodes m1
 kraken agent --name n1 --data n1 -s 'agent.parents=["127.0.0.1:3144"]' &>n1.log &
 soon kraken get nodes n1

@@ -22,7 +22,9 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use self::config::{Come, lab_of, leaf_config, member_config, member_name, relay_config};
+use self::config::{
+    Come, lab_of, leaf_config, member_config, member_name, relay_config, trust_line,
+};
 pub use self::seen::{services, text};
 use crate::{
     PATIENCE,
@@ -116,6 +118,8 @@ pub struct TestCluster {
     program: PathBuf,
     passed: bool,
     raft: String,
+    /// The line of `[node]` that trusts local users; empty for a release that always did.
+    trust: &'static str,
     // In the order in which they go: the processes, the network, the folder, the right to run.
     _sweep: Sweep,
     clocks: FakedClocks,
@@ -179,6 +183,7 @@ impl TestCluster {
             program: program.into(),
             passed: false,
             raft: shape.raft.clone(),
+            trust: trust_line(program),
             _sweep: Sweep::of(folder.path()),
             clocks: FakedClocks::default(),
             lab,
@@ -224,7 +229,8 @@ impl TestCluster {
         let file = folder.join("kraken.toml");
         let place = data.display();
         let more = shape.config.get(name).map_or_default(String::as_str);
-        fs::write(&file, format!("[node]\nname = \"{name}\"\ndata = \"{place}\"\n{config}{more}"))?;
+        let node = format!("[node]\nname = \"{name}\"\ndata = \"{place}\"\n{}", self.trust);
+        fs::write(&file, format!("{node}{config}{more}"))?;
         let host = self.lab.as_ref().and_then(|lab| lab.host(name).ok());
         let mut words: Vec<OsString> =
             host.map_or_default(Host::prefix).into_iter().map(Into::into).collect();

@@ -15,6 +15,9 @@ pub struct Credentials {
     pub key: Option<Tls>,
     /// Without a key: the CAs to trust in the place of those of the system.
     pub roots: Option<Roots>,
+    /// Without a token or a key: whether to call a member on loopback through its Unix socket, as
+    /// the user of this process.
+    pub local_user: bool,
 }
 
 impl fmt::Debug for Credentials {

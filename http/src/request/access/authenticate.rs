@@ -24,6 +24,9 @@ use crate::{
     wire::offload::offload,
 };
 
+const NO_CREDENTIAL: &str =
+    "there is no credential (root needs none at kraken.sock in a member's data folder)";
+
 #[derive(Clone, Copy)]
 enum Credential<'a> {
     Token(&'a str),
@@ -156,15 +159,14 @@ async fn without_credential(head: &Parts, peer: &Peer, shared: &Shared) -> Resul
         Some(uid) if peer.is_owner() => {
             Ok(Caller::new(By::new(local(uid, true).await?, Proof::Owner), peer))
         }
+        _ if shared.api.registrar.is_owner_only() => Err(Problem::unauthenticated(NO_CREDENTIAL)),
         Some(uid) => {
             if is_required {
                 check_caught_up(shared)?;
             }
             Ok(Caller::new(By::new(local(uid, false).await?, Proof::Plain), peer))
         }
-        None if peer.is_tls || is_required => {
-            Err(Problem::unauthenticated("there is no credential"))
-        }
+        None if peer.is_tls || is_required => Err(Problem::unauthenticated(NO_CREDENTIAL)),
         None => Ok(Caller::anonymous(peer, Proof::Plain)),
     }
 }

@@ -9,8 +9,7 @@ use kraken_engine::model::{
 use super::Caller;
 use crate::{problem::Problem, request::Shared};
 
-const ADMIN: &str =
-    "the role admin; root on a member has it, also by --server unix:DATA/kraken.sock";
+const ADMIN: &str = "the role admin; root on a member has it, at kraken.sock in the data folder";
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,9 +10,8 @@ use std::{
 };
 
 use anyhow::Context as _;
-use hyper::Method;
-use kraken_client::{Call, Client, ClusterView, Settings};
-use kraken_engine::model::{id::Name, security::Mode};
+use kraken_client::{Client, ClusterView, Settings};
+use kraken_engine::model::id::Name;
 use kraken_types::view::security::{RecoveryKey, SecurityView};
 use serde_json::json;
 use tokio::{
@@ -211,9 +210,6 @@ impl Args {
             }
         }
         let cluster = await_vote(&client, machine).await?;
-        if creates {
-            require_security(&client).await?;
-        }
         let admin = self.admin.clone().unwrap_or_else(|| Name::constant("admin"));
         if creates || self.admin.is_some() {
             invitation::make_admin(&client, &admin).await?;
@@ -290,20 +286,6 @@ async fn await_vote(client: &Client, machine: &Machine<'_>) -> Result<ClusterVie
             return Err(Failure::new(Exit::TimedOut, words).hint(machine.diagnose()));
         }
         sleep(POLL_EVERY).await;
-    }
-}
-
-async fn require_security(client: &Client) -> Result<(), Failure> {
-    let body = json!({ "mode": Mode::Required, "force": false });
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match client.send(Call::new(Method::PUT, "/v1/security/mode").json(&body)).await {
-            // A new cluster refuses until it has its CA, and its member has a key.
-            Err(error) if error.code() == Some("security_refused") && Instant::now() < deadline => {
-                sleep(POLL_EVERY).await;
-            }
-            outcome => return Ok(outcome.map(drop)?),
-        }
     }
 }
 

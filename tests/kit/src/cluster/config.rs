@@ -1,6 +1,9 @@
 //! What nodes are called, where they are, and what stands in their configuration files.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    process::Command,
+};
 
 use anyhow::Result;
 
@@ -30,6 +33,14 @@ pub(super) fn lab_of(members: usize) -> Result<Lab> {
     let hosts: Vec<(String, Ipv4Addr)> = hosts.collect();
     let hosts: Vec<_> = hosts.iter().map(|(name, address)| (name.as_str(), *address)).collect();
     Lab::new(GATEWAY, &hosts)
+}
+
+/// The line that lets tests call a member over loopback, and nodes enrol without a token. Earlier
+/// releases need none, and refuse it.
+pub(super) fn trust_line(program: &str) -> &'static str {
+    let printed = Command::new(program).args(["server", "--print-config"]).output();
+    let printed = printed.map_or_default(|it| String::from_utf8_lossy(&it.stdout).into_owned());
+    if printed.contains("trust_local_users") { "trust_local_users = true\n" } else { "" }
 }
 
 pub(super) fn member_config(own: Addresses, come: &Come, more: &str) -> String {

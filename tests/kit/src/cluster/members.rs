@@ -71,6 +71,12 @@ impl TestCluster {
         Ok(())
     }
 
+    /// Removes `node.trust_local_users` from the configuration of a node.
+    pub fn distrust_local_users(&self, node: &str) -> Result<()> {
+        let file = self.folder.path().join(node).join("kraken.toml");
+        Ok(fs::write(&file, fs::read_to_string(&file)?.replace(self.trust, ""))?)
+    }
+
     /// Has the wall clock of a member be off by so many seconds when it is next started.
     pub fn set_clock(&mut self, member: &str, seconds: i64) -> Result<()> {
         let library = clock::library().context("there is no libfaketime here")?;

@@ -53,7 +53,13 @@ impl System {
             let relays = (1..=load.relays).map(|number| (format!("r{number}"), labels.clone()));
             shape.config.extend(relays);
         }
-        let cluster = TestCluster::start(&load.program, &shape.measured()).await?;
+        let mut cluster = TestCluster::prepare(&load.program, &shape.measured())?;
+        // This selects the mode `enabled`, which admits simulated leaves without keys.
+        cluster.job_mut("m1")?.set_env("KRAKEN_OLD_INSECURE", "true");
+        for node in cluster.members().into_iter().chain(cluster.leaves()) {
+            cluster.start_node(&node)?;
+        }
+        cluster.ready().await?;
         let client = cluster.edge()?.client().clone();
         let system = Self { cluster, client };
         system.client.add_modules(module().to_string()).await.context("the module of the load")?;
