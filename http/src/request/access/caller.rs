@@ -16,6 +16,7 @@ use kraken_engine::{
 use kraken_tls::Peer;
 use tokio::time::{sleep, timeout};
 
+use super::session;
 use crate::{
     problem::Problem,
     request::{Shared, call::ANONYMOUS},
@@ -99,7 +100,10 @@ impl Caller {
         }
         let is_current = |(since, until)| now < until && !security.is_logged_out(&self.by, since);
         let counts = self.lasts.is_none_or(is_current)
-            && self.session.as_ref().is_none_or(|(_, root)| Some(*root) == security.root);
+            && self.session.as_ref().is_none_or(|(csrf, root)| {
+                Some(*root) == security.root
+                    && !security.logouts.contains_key(&session::subject(csrf))
+            });
         let view = security.view(&self.by, now).filter(|_| counts);
         view.ok_or_else(|| Problem::unauthenticated("the credential has expired or was revoked"))
     }

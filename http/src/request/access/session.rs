@@ -45,6 +45,11 @@ pub(crate) fn nonce() -> Result<String, Problem> {
     Ok(to_text(&random::<32>()?))
 }
 
+/// The name under which the end of the session with this CSRF token is recorded.
+pub(crate) fn subject(csrf: &str) -> String {
+    format!("session/{}", fingerprint(csrf.as_bytes()).short())
+}
+
 impl Session {
     pub(crate) fn begin(by: By, now: Millis) -> Result<Self, Problem> {
         Ok(Self { by, lasts: (now, now.after(LASTS)), csrf: nonce()? })

@@ -234,6 +234,13 @@ async fn end(mut call: Call) -> Answer {
     if let (Proof::Key(key), None) = (call.caller.by.proof.clone(), &call.caller.session) {
         return change(call, action, Operation::Retire(key)).await;
     }
+    // Removing the cookie is not enough: a copy of it would still work.
+    if let Some((csrf, _)) = &call.caller.session {
+        let registrar = &call.shared.api.registrar;
+        registrar
+            .change(&registrar.engine(), Operation::RevokeUser(session::subject(csrf)))
+            .await?;
+    }
     let mut response = done(action);
     response
         .headers_mut()
