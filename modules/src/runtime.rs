@@ -2,6 +2,7 @@
 
 pub(crate) mod cgroup;
 pub(crate) mod command;
+pub(crate) mod file_check;
 pub(crate) mod limits;
 pub(crate) mod location;
 pub(crate) mod mounts;

@@ -6,6 +6,7 @@ mod instances;
 mod moves;
 mod obstacles;
 mod preview;
+mod private;
 mod resources;
 mod templates;
 
@@ -298,7 +299,7 @@ fn planned(change: &ObjectChange, forecast: &Forecast, moves: &Moves, is_urgent:
             Some(held) if *removed || held.deleting != object.deleting => Kind::Delete,
             Some(_) => Kind::Update,
         },
-        cfg: paths.iter().map(ChangeView::of_cfg).collect(),
+        cfg: paths.iter().map(|it| private::hide(change, ChangeView::of_cfg(it))).collect(),
         labels: labels.iter().map(LabelChange::of).collect(),
         also: also(before.as_deref(), after, owners),
         plan: PlanView {

@@ -166,7 +166,12 @@ impl Shared {
                 )
                 .into());
             }
-            Outcome::Changed(_) if instance.has_secrets() => "it would change".to_owned(),
+            // A module may quote any file, and polls and steps report to the actual state.
+            Outcome::Changed(_)
+                if instance.has_secrets() || instance.is_polled || instance.is_enforced =>
+            {
+                "it would change".to_owned()
+            }
             Outcome::Changed(what) => format!("it would change {what}").trim_end().to_owned(),
             Outcome::Failed(why) if ARGUMENT_ERRORS.iter().any(|it| why.starts_with(it)) => {
                 return Err(why.into());

@@ -8,6 +8,7 @@ mod line;
 mod original;
 mod part;
 mod rewrite;
+mod secrecy;
 #[cfg(test)]
 mod tests;
 mod vacancies;
@@ -39,6 +40,7 @@ use self::{
     original::{Changes, Original},
     part::Part,
     rewrite::Rewrite,
+    secrecy::{Readers, declared_mode, may_have_secrets},
     vacancies::Vacancies,
 };
 use super::{
@@ -46,7 +48,9 @@ use super::{
     target::{aside, check_path, digest},
     values,
 };
-use crate::runtime::{SPLITS_HARD_LINKS, obstacles, secret_files::SecretFiles, tool};
+use crate::runtime::{
+    SPLITS_HARD_LINKS, file_check::Content, obstacles, secret_files::SecretFiles, tool,
+};
 
 /// How long a file system may take to read or write a file.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -74,6 +78,7 @@ struct Edit<P> {
     changes: Changes,
     resolved: PathBuf,
     exists: bool,
+    readers: Readers,
     file: Document,
 }
 
@@ -83,10 +88,6 @@ fn path(instance: &Instance) -> Result<&Path> {
 
 fn is_leaving(instance: &Instance) -> bool {
     resource::is_leaving(&instance.node.cfg, instance.prefix())
-}
-
-fn has_secrets(instance: &Instance) -> bool {
-    resource::exists(&instance.node.cfg, &format!("{}secrets/", instance.prefix()))
 }
 
 /// Refuses a file that a resource of the type `files` would change back.
@@ -128,12 +129,20 @@ impl<P: Part> Edit<P> {
             Some(why)
         } else if is_created && instance.flag("create") != Some(true) {
             Some(missing(&self.resolved))
+        } else if let Err(why) = self.check_readers(instance)
+            && declared_mode(instance, &self.resolved).is_none()
+        {
+            Some(why)
         } else {
             let find = if is_created { obstacles::of_creation } else { obstacles::of_change };
             let check = instance.list("check").and_then(|it| Some((*it.first()?).to_owned()));
             let find = move |it: &Path| Ok(find(it).or_else(|| obstacles::of_check(&check?)));
             aside(&self.resolved, FILE_TIMEOUT, find).await.ok()?
         }
+    }
+
+    fn check_readers(&self, instance: &Instance) -> std::result::Result<(), String> {
+        if self.exists { secrecy::check(instance, &self.resolved, self.readers) } else { Ok(()) }
     }
 
     /// What is left of a resource that leaves. Matching lines that others have added do not count.
@@ -227,7 +236,7 @@ impl<P: Part> Edits<P> {
 
     /// Marks the content of a resource and its file, if that has a secret.
     fn note_secret(&self, instance: &Instance, content: &str, file: &Path) -> Result {
-        if has_secrets(instance) {
+        if instance.has_secrets() {
             let marker = self.secret_marker(instance, content.as_bytes());
             if !marker.exists() {
                 config_file::write(marker, Some(""))?;
@@ -243,26 +252,31 @@ impl<P: Part> Edits<P> {
     }
 
     /// The state of a resource whose file has this content, or none, and differs from it.
-    fn describe(&self, instance: &Instance, found: Option<Vec<u8>>) -> Actual {
-        let Some(found) = found else { return Actual::absent() };
-        if !has_secrets(instance) && self.secret_marker(instance, &found).exists() {
+    fn describe(&self, instance: &Instance, edit: &Edit<P>, found: Option<Vec<u8>>) -> Actual {
+        // What it has found may be the line of another resource, with a secret in any encoding.
+        let is_private =
+            edit.readers.hides_from(instance) || self.has_had_secrets(instance, &edit.resolved);
+        let Some(found) = found else { return Actual::absent().private(is_private) };
+        if !instance.has_secrets() && self.secret_marker(instance, &found).exists() {
             return present::<P>("(secret)");
         }
         let found = String::from_utf8_lossy(&found);
         let is_hidden = instance.is_present && instance.text(P::CONTENT) == Some(&found);
         present::<P>(&found)
+            .private(is_private)
             .drift(is_hidden.then(|| "it is repeated or written differently".into()))
     }
 
     async fn read(&self, instance: &Instance) -> Result<Edit<P>> {
         let (mut part, path) = (P::of(instance)?, path(instance)?);
-        let (resolved, bytes) = aside(path, FILE_TIMEOUT, rewrite::read).await?;
+        let read = |it: &Path| rewrite::read(it).map(|(at, bytes)| (Readers::of(&at), at, bytes));
+        let (readers, resolved, bytes) = aside(path, FILE_TIMEOUT, read).await?;
         check_owner(instance, [path, &resolved])?;
         let changes = config_file::read(self.changes_path(instance))?;
         let changes = changes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
         part.remember(&changes);
         let file = Document::new(bytes.as_deref().unwrap_or_default());
-        Ok(Edit { part, changes, resolved, exists: bytes.is_some(), file })
+        Ok(Edit { part, changes, resolved, exists: bytes.is_some(), readers, file })
     }
 
     async fn write(&self, instance: &Instance, edit: &Edit<P>, new: &Document) -> Result {
@@ -271,19 +285,22 @@ impl<P: Part> Edits<P> {
         }
         let (path, spare) = (path(instance)?, self.data.clone());
         let contents = (edit.exists.then(|| edit.file.bytes()), new.bytes());
-        let mode = if has_secrets(instance) { 0o600 } else { 0o644 };
+        let mode = if may_have_secrets(instance) { 0o600 } else { 0o644 };
         let stage = move |path: &Path| Rewrite::stage(path, contents, mode, &spare);
         let staged = aside(path, FILE_TIMEOUT, stage).await?;
         let file = staged.checked.to_string_lossy();
         let words = instance.list("check").unwrap_or_default();
         let words: Vec<String> = words.iter().map(|it| it.replace("${file}", &file)).collect();
         if !words.is_empty()
-            && let Err(mut why) = tool::run_within(&words, CHECK_TIMEOUT).await
+            && let Err(why) = tool::run_within(&words, CHECK_TIMEOUT).await
         {
-            if self.has_had_secrets(instance, &edit.resolved) {
-                "its output is hidden because the file contains a secret".clone_into(&mut why);
-            }
-            return Err(format!("the check failed, so the file is unchanged: {why}").into());
+            let has_secret = self.has_had_secrets(instance, &edit.resolved);
+            let content = if has_secret {
+                Content::Secret
+            } else {
+                Content::of(edit.readers == Readers::Few)
+            };
+            return Err(content.failure(&edit.resolved, &why).into());
         }
         let section = edit.part.section(&edit.file).filter(|it| !it.1).map(|it| Some(it.0));
         let is_padded = edit.file.len() == 0 && edit.part.pads_empty_file();
@@ -352,17 +369,6 @@ impl<P: Part> Edits<P> {
     }
 }
 
-/// Whether any resource puts a secret into the file of this one.
-fn may_have_secrets(instance: &Instance) -> bool {
-    let (cfg, own) = (&instance.node.cfg, instance.text("path").map(Path::new));
-    resource::EDIT_TYPES.into_iter().any(|top| {
-        names(&instance.node, top).into_iter().any(|name| {
-            cfg.text(&format!("/{top}/{name}/path")).map(Path::new) == own
-                && resource::exists(cfg, &format!("/{top}/{name}/secrets/"))
-        })
-    })
-}
-
 impl<P: Part> Resource for Edits<P> {
     type Settings = Values;
 
@@ -383,7 +389,7 @@ impl<P: Part> Resource for Edits<P> {
         let edit = self.read(instance).await?;
         let located = |why| format!("{}: {why}", edit.resolved.display());
         if !instance.is_present && is_leaving(instance) {
-            return Ok(self.describe(instance, edit.remainder(instance).map_err(located)?));
+            return Ok(self.describe(instance, &edit, edit.remainder(instance).map_err(located)?));
         }
         claims::record::<P>(instance, &edit.resolved)?;
         let (mut new, declared) =
@@ -402,10 +408,8 @@ impl<P: Part> Resource for Edits<P> {
         }
         let found = edit.part.get(&edit.file).map_err(located)?;
         let is_secret = found.as_ref().is_some_and(|it| self.secret_marker(instance, it).exists());
-        let mut actual = self.describe(instance, found);
+        let mut actual = self.describe(instance, &edit, found);
         actual.remarks.extend(remarks);
-        // What it has found may be the line of another resource, with a secret in any encoding.
-        actual.is_secret = !is_secret && self.has_had_secrets(instance, &edit.resolved);
         if new == edit.file {
             return Ok(actual);
         }
@@ -435,6 +439,7 @@ impl<P: Part> Resource for Edits<P> {
         if new != edit.file {
             claims::record::<P>(instance, &edit.resolved)?;
             claims::check(instance, &edit.resolved, &edit.file)?;
+            edit.check_readers(instance)?;
         }
         if new != edit.file && !edit.exists && instance.flag("create") != Some(true) {
             return Err(missing(path(instance)?).into());

@@ -11,6 +11,7 @@ use kraken_actors::module::{
     },
 };
 use kraken_engine::model::resource::{self, PROCESSES_MAX};
+use kraken_os::private::is_private_at;
 
 use super::{config_file, name, observe_alone, validate, values};
 use crate::runtime::tool;
@@ -132,6 +133,7 @@ impl Resource for Sysctl {
                 .map(|(file, line)| config_file::drift(file, Some(&line)))
                 .transpose()?;
             Ok(Actual::new(file.is_some(), values([("value", value.map(Into::into))]))
+                .private(is_private_at(live_path(name(parameter))))
                 .drift(drift.flatten()))
         };
         Ok(all.iter().map(observe).collect())

@@ -24,6 +24,7 @@ use kraken_actors::module::{
     },
 };
 use kraken_engine::model::resource;
+use kraken_os::private::is_private_at;
 use rustix::fs::{major, minor};
 
 use self::{fstab::Entry, origin::is_hidden};
@@ -431,7 +432,11 @@ impl Resource for MountPoints {
             .flat_map(|it| [("device", it.device), ("type", it.fs_type), ("options", it.options)]);
         let actual =
             Actual::new(mount.is_some(), values(fields.map(|(key, it)| (key, Some(it.into())))));
-        Ok(remark.as_deref().into_iter().fold(actual.drift(drift), Actual::remark))
+        Ok(remark
+            .as_deref()
+            .into_iter()
+            .fold(actual.drift(drift), Actual::remark)
+            .private(is_private_at(FSTAB)))
     }
 
     /// A file system that hangs must not delay the others.

@@ -9,6 +9,7 @@ use kraken_actors::module::{
     resource::{Actual, Instance, OnLeave, ResourceType, Result, Saved, Setting, Values},
 };
 use kraken_engine::model::{manifest::Type, value::Value};
+use kraken_os::private::is_private_at;
 
 use self::stanza::Stanza;
 use super::{
@@ -192,6 +193,7 @@ impl Resource for Repositories {
         let texts = [("url", url), ("key", key.map(|it| Value::from(&*it)))];
         let is_unfetched = repository.is_present && self.marker(repository).exists();
         Ok(Actual::present(values(lists.into_iter().chain(texts)))
+            .private(source.paths.iter().any(is_private_at))
             .drift(is_unfetched.then(|| "its index has not been fetched".to_owned())))
     }
 

@@ -111,9 +111,14 @@ ansible_modules() {
   export KRAKEN_SERVER=unix:/proc/${init[m1]}/root/var/lib/kraken/server/kraken.sock
   kraken security enable
   printf hunter2 | kraken secret set pw
+  printf '[defaults]\nlog_path = /ansible.log\n' | install -D /dev/stdin n1/etc/ansible/ansible.cfg
   task secret "module: copy, args: {dest: /secret, content: '{{ secret(\"pw\") | reverse }}'}"
   converged 'n[1-2]'
   grep 2retnuh n1/secret
+  not grep -s 2retnuh n1/ansible.log
+  echo 'key Zq7vX1kLp0' | install -m 600 /dev/stdin n1/private
+  plan=$(kraken set n1 ansible/p/{module=lineinfile,state=DONE} 'ansible/p/args=path=/private regexp=^key line=x' --plan)
+  [[ $plan = *'ansible/p'* && $plan != *Zq7vX1kLp0* ]]
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/secret,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
 

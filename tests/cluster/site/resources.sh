@@ -17,8 +17,8 @@ originals() {
   echo mine | tee n{1,2}/"$FILES"/{conf,other}
   chmod 604 n{1,2}/"$FILES"/conf
   ln -s other "$folder/link"
-  echo '{kind: profile, name: old, cfg: {selector: role=old, node: {files: {conf: {content: ours, mode: "0600"}}}}}' >old.yaml
-  says 'on n?1-2?:*mode is 0604, should be 0600*-mine*Repair*on n3:*ABSENT*Create' kraken plan -f old.yaml
+  echo '{kind: profile, name: old, cfg: {selector: role=old, node: {files: {conf: {content: ours, mode: "0644"}}}}}' >old.yaml
+  says 'on n?1-2?:*mode is 0604, should be 0644*-mine*Repair*on n3:*ABSENT*Create' kraken plan -f old.yaml
   fails 'files/a and files/b both manage x' profile old role=old 'files: {a: {path: x, content: a}, b: {path: ./x, link: b}}'
 
   undone kraken set n1 files/{link,new}/{state=PRESENT,content=ours} files/other/state=ABSENT

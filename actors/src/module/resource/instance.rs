@@ -195,7 +195,8 @@ pub struct Actual<S = Values> {
     pub restart_remark: Option<String>,
     /// Whether it is restarted in place of a reload, so that plans announce a restart.
     pub cannot_reload: bool,
-    /// Whether its settings may hold a secret, so that plans and drift reports do not show them.
+    /// Whether its settings may hold a secret or are [private](Self::private), so that plans and
+    /// drift reports do not show them.
     pub is_secret: bool,
 }
 
@@ -257,6 +258,12 @@ impl<S> Actual<S> {
     /// one that lives on under another name.
     pub fn needed(self, why: Option<String>) -> Self {
         Self { needed_because: why, ..self }
+    }
+
+    /// Says whether its settings come from a file that not every user can read. Reports and plans
+    /// then name what differs, without the values.
+    pub fn private(self, is_private: bool) -> Self {
+        Self { is_secret: self.is_secret || is_private, ..self }
     }
 
     /// Says whether it has work that must not wait for other resources, such as revoking access.

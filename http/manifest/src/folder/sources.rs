@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -45,6 +46,8 @@ pub(super) const INLINE_BYTES_MAX: u64 = 4 << 20;
 pub(super) const BUNDLE_BYTES_MAX: usize = PROPOSAL_BYTES_MAX * 4;
 /// Most entries of one directory tree.
 const TREE_ENTRIES_MAX: usize = 10_000;
+/// The bit of a mode that lets every user read.
+const OTHERS_READ: u32 = 0o004;
 /// The settings of a tree that each of its entries gets.
 const ENTRY_KEYS: [&str; 10] = [
     "state",
@@ -171,23 +174,57 @@ impl Reference {
             json!({})
         } else if self.is_template {
             let source = template(&self.local)?;
+            self.check_readers(&self.local)?;
             let mut file = json!({ "template": source });
             if self.is_ansible() && self.value(INCLUDES).is_none() {
-                let includes = includes(&self.local, &source)?;
+                let includes = includes(&self.local, &source, |it| self.check_readers(it))?;
                 if !includes.is_empty() {
                     file[INCLUDES] = includes.into();
                 }
             }
             json!({ &self.name: file })
         } else if self.local.is_dir() {
+            self.check_readers(&self.local)?;
             self.tree(contents, warnings)?
         } else {
-            json!({ &self.name: contents.of(&self.local, self.has_expressions())? })
+            let file = contents.of(&self.local, self.has_expressions())?;
+            self.check_readers(&self.local)?;
+            json!({ &self.name: file })
         };
         let (kind, files) = (&self.document.kind, json!({ "files": files }));
         let cfg = if kind.as_str() == NODE_KIND { files } else { json!({ "node": files }) };
         let name = nodeset::fold(self.document.names.iter().map(Name::as_str));
         Ok(escape(&json!({ "kind": kind, "name": name, "cfg": cfg }).to_string()))
+    }
+
+    /// Refuses a private source unless the resource says who may read the copy. No mode is chosen
+    /// for it: a checkout under a strict umask would make every file of a site private.
+    fn check_readers(&self, local: &Path) -> Result<(), String> {
+        let is_decided =
+            self.value("mode").is_some() || self.value("state").is_some_and(|it| it == "ABSENT");
+        match private_mode(local).filter(|_| !is_decided) {
+            Some(mode) => Err(format!(
+                "{} is private (mode {mode:04o}), and files/{} has no mode; set one, or run \
+                 `chmod -R o+rX` on the source if every user may read it",
+                local.display(),
+                self.name
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The mode of an entry of a tree. A directory that all can read has none.
+    fn entry_mode(&self, entry: &walkdir::Metadata) -> Option<u32> {
+        // Git keeps no more of a mode than this.
+        let usual = if entry.is_dir() || entry.mode() & 0o100 != 0 { 0o755 } else { 0o644 };
+        if entry.mode() & OTHERS_READ != 0 {
+            return entry.is_file().then_some(usual);
+        }
+        // In a tree that is private as a whole, the mode of the tree says who may read it.
+        let declared = || u32::from_str_radix(self.value("mode")?.as_str()?, 8).ok();
+        let allowed =
+            private_mode(&self.local).map_or(entry.mode(), |_| declared().unwrap_or_default());
+        (!entry.is_symlink()).then_some(usual & (allowed | 0o700))
     }
 
     /// A directory, and a resource for each entry below it.
@@ -228,9 +265,8 @@ impl Reference {
             for (key, value) in keys.filter_map(|it| Some((it, self.value(it)?))) {
                 file[key] = value;
             }
-            if metadata.is_file() {
-                // Git keeps no more of a mode than this.
-                file["mode"] = if metadata.mode() & 0o100 == 0 { "0644" } else { "0755" }.into();
+            if let Some(mode) = self.entry_mode(&metadata) {
+                file["mode"] = format!("{mode:04o}").into();
             }
             warnings.extend(editor_file(path).filter(|_| !metadata.is_dir()));
             let slug = entry
@@ -245,6 +281,14 @@ impl Reference {
         }
         ignored.finish().map(|()| files)
     }
+}
+
+/// The mode of a file or a directory that not every user can read.
+fn private_mode(path: &Path) -> Option<u32> {
+    fs::metadata(path)
+        .ok()
+        .map(|it| it.permissions().mode() & 0o7777)
+        .filter(|it| it & OTHERS_READ == 0)
 }
 
 /// A warning if Vim or Emacs gives such a name to a swap, backup or lock file.
@@ -277,8 +321,12 @@ fn template(path: &Path) -> Result<String, String> {
 
 /// The files that a template names literally, and those that they name. They are searched beside
 /// it, and in the folders `templates` and `files` of its role. One that is missing fails on
-/// the node, if the template gets to it.
-fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, String> {
+/// the node, if the template gets to it. `check` may refuse a file.
+fn includes(
+    path: &Path,
+    source: &str,
+    check: impl Fn(&Path) -> Result<(), String>,
+) -> Result<serde_json::Map<String, Json>, String> {
     let templates = path.ancestors().find(|it| it.ends_with("templates"));
     let of_role = templates
         .into_iter()
@@ -289,6 +337,7 @@ fn includes(path: &Path, source: &str) -> Result<serde_json::Map<String, Json>, 
         let mut all = folders.iter().map(|it| it.join(&name)).filter(|it| it.is_file());
         let Some(local) = all.next().filter(|_| !found.contains_key(&name)) else { continue };
         check_size(&local, STRING_BYTES_MAX as u64)?;
+        check(&local)?;
         let text = read_text(&local)?;
         // Ansible's choice depends on the task and on the kind of lookup.
         if let Some(other) = all.find(|it| read_text(it).as_ref() != Ok(&text)) {

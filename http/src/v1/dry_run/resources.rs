@@ -23,7 +23,7 @@ use kraken_engine::{
 };
 use serde_json::Value as Json;
 
-use super::{moves::Moves, preview::Answered};
+use super::{moves::Moves, preview::Answered, private};
 use crate::v1::contents;
 
 /// Most files of which one plan has a diff.
@@ -73,6 +73,7 @@ pub(super) fn describe(before: &Store, plan: &ChangePlan, answered: &Answered, l
             _ if index == DIFFS_MAX => {
                 vec![format!("only the first {DIFFS_MAX} files have a diff")]
             }
+            Ok(_) if private::is_hidden(change, &format!("/files/{file}/content")) => Vec::new(),
             Ok(new) => diff(&format!("files/{file}"), &old, &new),
             Err(why)
                 if processes_secret(&change.object.cfg, &format!("/files/{file}/"), "template") =>
@@ -113,11 +114,15 @@ fn describe_indirect(before: &Store, plan: &ChangePlan, lines: &mut Moves) {
         .collect();
     let samples: Vec<_> = samples.iter().map(|it| (&*it.0, it.1)).collect();
     let [old, new] = [before, &scene.store].map(|store| contents::of_files(scene, store, &samples));
-    let mut results = old.into_iter().zip(new);
+    let mut results = old.into_iter().zip(new).zip(&samples);
     for ((file, source), nodes) in &readers {
         let diff = match results.next() {
-            Some((old, Ok(new))) => diff(&format!("files/{file}"), &old.unwrap_or_default(), &new),
-            Some((_, Err(why))) => vec![format!("files/{file} cannot be rendered: {why}")],
+            Some(((old, Ok(new)), (node, _))) => {
+                let lines = diff(&format!("files/{file}"), &old.unwrap_or_default(), &new);
+                let is_private = private::is_content(&node.cfg, &format!("/files/{file}/template"));
+                if is_private && !lines.is_empty() { vec!["(private)".to_owned()] } else { lines }
+            }
+            Some(((_, Err(why)), _)) => vec![format!("files/{file} cannot be rendered: {why}")],
             None => Vec::new(),
         };
         // The first node stands for the others only if the template is the same on all.
@@ -165,7 +170,8 @@ fn changed_files(change: &ObjectChange) -> impl Iterator<Item = &str> {
 fn source_diffs(change: &ObjectChange) -> impl Iterator<Item = Vec<String>> {
     change.object.cfg.iter().filter_map(|(path, value)| {
         let (old, new) = (change.before.as_ref()?.cfg.text(path.as_str())?, value.as_str()?);
-        (old != new && (old.contains('\n') || new.contains('\n')))
+        let has_lines = old.contains('\n') || new.contains('\n');
+        (old != new && has_lines && !private::is_hidden(change, path.as_str()))
             .then(|| diff(path.as_str(), old, new))
     })
 }

@@ -21,7 +21,8 @@ use super::{
     wanted::place,
 };
 use crate::runtime::{
-    mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool, tracker,
+    file_check::Content, mounts::Unanswered, secrets::AGE_FOR_LOOKS, spec_reader::names, tool,
+    tracker,
 };
 
 /// From this number of files, syncing their file systems is faster than syncing each.
@@ -365,9 +366,8 @@ async fn check(
         .ok_or_else(|| MutateError::transient("check needs a temporary file beside the file"))?;
     let words: Vec<String> =
         command.iter().map(|it| it.replace("${file}", &path.to_string_lossy())).collect();
-    let Err(mut why) = tool::run_within(&words, CHECK_TIMEOUT).await else { return Ok(staged) };
-    if resource::exists(&target.cfg, &format!("{TOP}/{}/secret", target.name)) {
-        "its output is hidden because the file contains a secret".clone_into(&mut why);
-    }
-    Err(MutateError::transient(format!("the check failed, so the file is unchanged: {why}")))
+    let Err(why) = tool::run_within(&words, CHECK_TIMEOUT).await else { return Ok(staged) };
+    let has_secret = resource::exists(&target.cfg, &format!("{TOP}/{}/secret", target.name));
+    let content = if has_secret { Content::Secret } else { Content::of(file.is_private) };
+    Err(MutateError::transient(content.failure(&target.at, &why)))
 }

@@ -10,7 +10,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, OpenOptions},
     io::{self, Read},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::Mutex,
     time::SystemTime,
@@ -23,7 +23,7 @@ use kraken_actors::module::{
 use kraken_engine::model::{
     command::PROPOSAL_BYTES_MAX, id::Name, mutex::lock, resource, state::State,
 };
-use kraken_os::atomic_file::Fresh;
+use kraken_os::{atomic_file::Fresh, private};
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 
 use self::record::Origin;
@@ -167,8 +167,8 @@ impl Folder {
     /// Opens the folder of the module; relative paths start at `root`.
     pub(super) fn open(data: &Path, root: PathBuf) -> io::Result<Self> {
         let records = data.join(RECORDS);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
-        fs::create_dir_all(&root)?;
+        private::create_folder(&records)?;
+        private::create_folder_with(&root, 0o755)?;
         let (ledger, blobs) = (Ledger::open(data)?, data.join(blobs::FOLDER));
         let (refreshes, secrets) = (Refreshes::beside(data), SecretFiles::beside(data));
         Ok(Self { ledger, refreshes, secrets, leaving: Mutex::default(), records, blobs, root })
@@ -348,6 +348,9 @@ fn attributes(wanted: &Wanted, had: Option<Access>) -> io::Result<Attributes> {
     let extended = there.as_ref().map(|_| Extended::of(&wanted.at)).transpose()?;
     let has = there.as_ref().map(Access::of).or(had);
     let mode = has.map(|has| has.mode).filter(|_| !wanted.mode_asked).unwrap_or(wanted.mode);
+    if let Some(why) = wanted.exposure(mode) {
+        return Err(io::Error::other(why));
+    }
     // Only root gives files away; in the place of one that is gone, one of its own will do.
     let owner = has.filter(|_| there.is_some() || Uid::effective().is_root());
     let uid = wanted.uid.or(owner.map(|has| has.uid));

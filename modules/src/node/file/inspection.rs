@@ -280,7 +280,8 @@ impl Keeper {
                 obstacles::of_check(program.filter(|_| is_present && result.refreshes)?)
             };
             let obstacle = unknown_owner.or_else(|| obstacle(target, is_present));
-            let obstacle = obstacle.or_else(drift).or_else(check);
+            let exposure = || wanted.exposure(new.as_ref().filter(|_| is_file)?.access.mode);
+            let obstacle = obstacle.or_else(drift).or_else(exposure).or_else(check);
             result.warnings.extend(obstacle.map(would_fail));
         }
         result.state = seen.state.map(|it| it.as_str().to_owned());

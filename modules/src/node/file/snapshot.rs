@@ -9,7 +9,10 @@ use std::{
 
 use kraken_actors::module::resource::{Values, ledger::Snapshot, unified_diff};
 use kraken_engine::model::{resource::inspection::Comparison, value::Value};
-use kraken_os::atomic_file::{Fresh, Temporary};
+use kraken_os::{
+    atomic_file::{Fresh, Temporary},
+    private,
+};
 
 use super::{
     attributes::{Access, Attributes, Extended},
@@ -186,7 +189,7 @@ impl Item {
     }
 }
 
-/// How `old` differs from `new`. There is no diff without a `title`.
+/// How `old` differs from `new`. There is no diff without a `title`, or if either is private.
 pub(super) fn compare(old: Option<&Item>, new: Option<&Item>, title: Option<&str>) -> Comparison {
     let body = match (old.map(|it| &it.body), new.map(|it| &it.body)) {
         (None, Some(_)) => Some("state is ABSENT, should be PRESENT".to_owned()),
@@ -207,6 +210,8 @@ pub(super) fn compare(old: Option<&Item>, new: Option<&Item>, title: Option<&str
         differences: body.into_iter().collect(),
         ..Comparison::default()
     };
+    let is_private = old.into_iter().chain(new).any(|it| private::is_private(it.access.mode));
+    let title = title.filter(|_| !is_private);
     let texts = old.map_or(Some(""), Item::text).zip(new.and_then(Item::text));
     result.diff =
         title.zip(texts).map_or_default(|(title, (old, new))| unified_diff(title, old, new));

@@ -16,6 +16,7 @@ use kraken_engine::model::{
     schema::digest_of,
     state::State,
 };
+use kraken_os::private;
 use nix::unistd::{Gid, Group, Uid, User};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -156,6 +157,17 @@ impl Wanted {
     /// The blob that has its bytes.
     pub(super) fn blob(&self) -> Option<BlobRef> {
         (self.form == Form::Blob).then(|| BlobRef::parse(&self.content))?
+    }
+
+    /// Why it is not written with the mode that the file has, if that would publish its secret.
+    pub(super) fn exposure(&self, mode: u32) -> Option<String> {
+        (self.names_secret
+            && !self.mode_asked
+            && self.form != Form::Link
+            && !private::is_private(mode))
+        .then(|| {
+            format!("it has a secret, and its mode {mode:04o} lets every user read it; set a mode")
+        })
     }
 
     /// The bytes to write, unless a blob has them.

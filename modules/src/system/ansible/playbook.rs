@@ -4,7 +4,12 @@
 //! that Ansible does not evaluate them again.
 
 use std::{
-    cmp::Reverse, collections::BTreeMap, fmt::Write as _, fs, io::Write as _, path::PathBuf,
+    cmp::Reverse,
+    collections::BTreeMap,
+    fmt::Write as _,
+    fs,
+    io::Write as _,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -13,7 +18,7 @@ use kraken_actors::module::{
     resource::{Instance, unified_diff},
     secrets::Secrets,
 };
-use kraken_os::process::PATH_DEFAULT;
+use kraken_os::{private::is_private_at, process::PATH_DEFAULT};
 use serde_json::{Value as Json, json};
 
 use crate::runtime::{command, secret_files::SecretFiles, shim::call::Call};
@@ -153,6 +158,16 @@ fn printable(json: &str) -> String {
     })
 }
 
+/// Whether a header of a diff, such as `/etc/shadow (content)`, names a private file.
+fn is_of_private_file(diff: &Json) -> bool {
+    let headers = ["before_header", "after_header"].into_iter().filter_map(|it| diff[it].as_str());
+    headers.map(|it| Path::new(it.trim_end_matches(" (content)"))).any(is_private_file)
+}
+
+fn is_private_file(path: &Path) -> bool {
+    path.is_absolute() && path.is_file() && is_private_at(path)
+}
+
 /// The changed lines of the diffs in a result, or else its message.
 fn describe_change(result: &Json) -> String {
     let diffs = result["diff"].as_array().map_or(std::slice::from_ref(&result["diff"]), |it| it);
@@ -162,7 +177,7 @@ fn describe_change(result: &Json) -> String {
         }
         other => other.as_str().unwrap_or_default().to_owned(),
     };
-    let lines = diffs.iter().flat_map(|it| {
+    let lines = diffs.iter().filter(|it| !is_of_private_file(it)).flat_map(|it| {
         unified_diff("", &text(&it["before"]), &text(&it["after"])).into_iter().skip(2)
     });
     let lines: Vec<String> =
@@ -251,14 +266,14 @@ impl Runner {
                 format!("{:.600}", task.hidden.iter().fold(self.secrets.mask(text), hide))
             };
             let files = SecretFiles::beside(&self.data);
-            let reads_secret = || {
+            let reads_private = || {
                 task.paths(&[&TARGET_KEYS[..], &["src"]].concat())
                     .iter()
-                    .any(|it| files.contains_at_or_in(it))
+                    .any(|it| files.contains_at_or_in(it) || is_private_file(it))
             };
             match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
                 Outcome::Unchanged => Outcome::Unchanged,
-                Outcome::Changed(_) if reads_secret() => Outcome::Changed(String::new()),
+                Outcome::Changed(_) if reads_private() => Outcome::Changed(String::new()),
                 Outcome::Changed(text) => Outcome::Changed(mask(text)),
                 Outcome::Failed(text) => Outcome::Failed(mask(text)),
                 Outcome::Skipped(text) => Outcome::Skipped(mask(text)),
@@ -316,6 +331,11 @@ impl Runner {
             ("ANSIBLE_FORCE_COLOR", "false"),
             ("ANSIBLE_NOCOWS", "true"),
             ("ANSIBLE_NO_LOG", "false"),
+            // Results hold secrets, so neither a log nor another callback may get them.
+            ("ANSIBLE_LOG_PATH", "/dev/null"),
+            ("ANSIBLE_CALLBACKS_ENABLED", "ansible.builtin.default"),
+            ("ANSIBLE_DEBUG", "false"),
+            ("ANSIBLE_KEEP_REMOTE_FILES", "false"),
             ("ANSIBLE_NO_TARGET_SYSLOG", "true"),
             ("ANSIBLE_PIPELINING", "true"),
             ("ANSIBLE_PYTHON_INTERPRETER", "auto_silent"),

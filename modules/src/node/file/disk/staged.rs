@@ -9,7 +9,10 @@ use std::{
 };
 
 use kraken_engine::model::{id::Name, state::State};
-use kraken_os::atomic_file::{Fresh, Temporary};
+use kraken_os::{
+    atomic_file::{Fresh, Temporary},
+    private,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Error, Folder, Origin, Record, attributes, has_content, is_unchanged, record};
@@ -36,6 +39,8 @@ pub(in crate::node::file) struct Staged {
     record: Option<Temporary>,
     /// Whether it changes more than the owner and the mode.
     pub(in crate::node::file) changes_content: bool,
+    /// Whether the mode of the new file keeps other users from reading it.
+    pub(in crate::node::file) is_private: bool,
     /// The file system of the temporary file.
     pub(in crate::node::file) device: Option<u64>,
 }
@@ -122,6 +127,7 @@ impl Folder {
             file: Ok(None),
             record: Some(record.map_err(|source| Error::Io { what: "write", path, source })?),
             changes_content: false,
+            is_private: false,
             device: None,
         })
     }
@@ -182,6 +188,7 @@ impl Folder {
         // Without it, the next observation records the file.
         let record = Fresh::tagged(&record_path, &tag, &bytes).and_then(|it| it.close(syncs)).ok();
         let moved = before.filter(|it| it.written.at != wanted.at && !it.is_unmanaged);
+        let is_private = metadata.as_ref().is_some_and(|it| private::is_private(it.mode()));
         let (name, device) = (name.clone(), metadata.map(|it| it.dev()));
         Ok(Staged {
             name,
@@ -192,6 +199,7 @@ impl Folder {
             file,
             record,
             changes_content,
+            is_private,
             device,
         })
     }
