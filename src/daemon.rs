@@ -7,6 +7,7 @@ pub(crate) mod boot;
 mod identity;
 pub(crate) mod init;
 pub(crate) mod local;
+mod permissions;
 mod quorum;
 pub(crate) mod reaper;
 mod reload;
@@ -29,6 +30,7 @@ use futures_util::{FutureExt as _, future::OptionFuture};
 use kraken_actors::{clock::Clock, node::Node, task};
 use kraken_engine::model::id::Name;
 use kraken_modules::{Plugins, node::service::OnShutdown};
+use kraken_os::private;
 use sd_notify::NotifyState;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -55,7 +57,7 @@ const SAME_REQUEST: Duration = Duration::from_millis(500);
 /// How long a process that has failed waits for its threads: they may wait for the disk that did.
 const FAILED_END_MAX: Duration = Duration::from_secs(2);
 /// The file that is locked as long as a process uses the data folder.
-const LOCK_FILE: &str = "lock";
+pub(crate) const LOCK_FILE: &str = "lock";
 
 /// How a process that serves is configured.
 #[derive(Debug, Clone, clap::Args)]
@@ -147,6 +149,7 @@ impl Daemon {
         }
         let lock = lock(&config.node.data)?;
         start_log(&config)?;
+        permissions::tighten(&config.node.data);
         let upgrade = Upgrade::open(&config.node.data, args.upgrade.clone());
         Ok(Some(Self { config, name, clock: Clock::new(), args, upgrade, _lock: lock }))
     }
@@ -198,8 +201,8 @@ fn misconfigured(error: ConfigError) -> Failure {
 /// names the process.
 pub(crate) fn lock(data: &Path) -> Result<File, Failure> {
     let named = || format!("cannot use the data folder {}", data.display());
-    fs::create_dir_all(data).with_context(named)?;
-    let file = File::options().create(true).append(true).open(data.join(LOCK_FILE));
+    private::create_folder_with(data, private::TRAVERSABLE).with_context(named)?;
+    let file = private::options().create(true).append(true).open(data.join(LOCK_FILE));
     let mut file = file.with_context(named)?;
     match file.try_lock() {
         Ok(()) => {}

@@ -8,6 +8,7 @@
 
 pub mod attempts;
 mod carrying;
+mod folder;
 mod freshness;
 pub mod handle;
 mod inspection;
@@ -59,6 +60,7 @@ use self::{
     switching::Switch,
 };
 pub use self::{
+    folder::{create_folder, folder_mode},
     handle::HostHandle,
     messages::{Admission, AttemptEnded, Start},
     options::{HostError, HostOptions},

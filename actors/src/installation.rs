@@ -10,7 +10,7 @@ use std::{
 };
 
 use kraken_engine::model::installation::Installation;
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// The file in the data folder that tells it from others: a number, made at the first start.
@@ -40,8 +40,8 @@ fn folder(data: &Path) -> u64 {
     let path = data.join(FILE);
     if !path.exists() {
         let number = format!("{:016x}\n", RandomState::new().build_hasher().finish());
-        let written =
-            fs::create_dir_all(data).and_then(|()| atomic_file::rewrite(&path, number.as_bytes()));
+        let written = private::create_folder_with(data, private::TRAVERSABLE)
+            .and_then(|()| atomic_file::rewrite(&path, number.as_bytes()));
         if let Err(error) = written {
             let path = path.display();
             tracing::warn!(%error, %path, "a copy of this node cannot be distinguished from it");

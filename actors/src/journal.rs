@@ -20,7 +20,7 @@ use kraken_engine::{
     },
     model::{boot::BOOT_ID, dsc::Dsc, id::Uid, time::Millis, value::Value},
 };
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -230,7 +230,7 @@ impl Book {
     }
 
     fn replace(&mut self, held: Held, now: Millis) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
+        private::create_folder(&self.folder)?;
         self.written.clear();
         self.file = Some(atomic_file::rewrite_with(&self.folder.join(NAME), |mut file| {
             file.write_all(&journal::head())?;

@@ -1,12 +1,12 @@
 //! The file by which root on a node pauses its agent. It lasts over restarts.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
-use kraken_os::atomic_file::sync_folder;
+use kraken_os::{atomic_file::sync_folder, private};
 
 use crate::state::{StateHandle, Stopped};
 
@@ -33,7 +33,7 @@ impl Pause {
     /// Sets or ends the pause, durably. A running agent has to [`apply`](Self::apply) it.
     pub fn set(&self, is_paused: bool) -> io::Result<()> {
         let file = self.data.join(FILE);
-        match if is_paused { File::create(file).map(drop) } else { fs::remove_file(file) } {
+        match if is_paused { private::write(file, "") } else { fs::remove_file(file) } {
             Err(error) if !is_paused && error.kind() == ErrorKind::NotFound => Ok(()),
             changed => changed.and_then(|()| sync_folder(&self.data)),
         }

@@ -6,6 +6,7 @@ mod network;
 use std::{collections::BTreeMap, fs, io};
 
 use kraken_engine::model::state::State;
+use kraken_os::private;
 
 pub(crate) use self::{disks::mount_points as disk_mount_points, network::network};
 
@@ -17,7 +18,7 @@ const ERRORS: &str = "/run/kraken-devices.errors.json";
 /// Saves the desired state for [`configure_devices`]. Returns whether that has anything to do.
 pub fn save_devices(cfg: &State) -> io::Result<bool> {
     let cfg = cfg.filtered(|path| matches!(path.segments().next(), Some("boot" | "ipv4")));
-    fs::write(DESIRED, serde_json::to_vec(&cfg)?)?;
+    private::write(DESIRED, serde_json::to_vec(&cfg)?)?;
     Ok(!drift(&cfg).is_empty())
 }
 
@@ -26,7 +27,7 @@ pub async fn configure_devices(busybox: &str) -> io::Result<Vec<String>> {
     let cfg: State = serde_json::from_slice(&fs::read(DESIRED)?)?;
     let mut errors = network::apply(&cfg, busybox).await;
     errors.extend(disks::apply(&cfg).await);
-    fs::write(ERRORS, serde_json::to_vec(&errors)?)?;
+    private::write(ERRORS, serde_json::to_vec(&errors)?)?;
     Ok(drift(&cfg))
 }
 

@@ -23,7 +23,12 @@ pub(crate) struct Disk {
 impl Disk {
     /// Creates an empty file, in the stead of one that is there.
     pub(crate) fn create(&self, path: &Path) -> io::Result<File> {
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+        let file = kraken_os::private::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(path)?;
         #[cfg(test)]
         self.put(|tape| tape.created(path, &file));
         Ok(file)

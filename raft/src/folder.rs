@@ -7,7 +7,7 @@ use std::{
 };
 
 use kraken_engine::model::id::{ClusterId, MemberId};
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
@@ -99,7 +99,7 @@ impl Folder {
     /// Creates the folder where it is missing, and locks it.
     pub(crate) fn open(root: &Path) -> Result<Self, FolderError> {
         for path in [root.to_owned(), root.join("raft"), root.join("state")] {
-            fs::create_dir_all(&path).map_err(io_error("create", &path))?;
+            private::create_folder(&path).map_err(io_error("create", &path))?;
         }
         Self::open_old(root)
     }
@@ -107,7 +107,8 @@ impl Folder {
     /// Locks a folder that is there.
     pub(crate) fn open_old(root: &Path) -> Result<Self, FolderError> {
         let path = root.join("lock");
-        let lock = File::create(&path).map_err(io_error("create", &path))?;
+        let lock = private::options().create(true).append(true).open(&path);
+        let lock = lock.map_err(io_error("create", &path))?;
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Self { root: root.to_owned(), _lock: lock }),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(FolderError::InUse { path: root.to_owned() }),
@@ -132,7 +133,7 @@ impl Folder {
         }
         for path in [self.log(), self.state()] {
             fs::remove_dir_all(&path).map_err(io_error("clear", &path))?;
-            fs::create_dir(&path).map_err(io_error("create", &path))?;
+            private::create_folder(&path).map_err(io_error("create", &path))?;
         }
         Ok(())
     }

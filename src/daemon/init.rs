@@ -1,6 +1,6 @@
 //! `kraken init`: runs the first process of a booted machine, with this program's agent.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result};
 use kraken_actors::registrar::IDENTITY_FOLDER;
@@ -11,6 +11,7 @@ use kraken_modules::{
     boot::{self, Sources},
     node::host,
 };
+use kraken_os::private;
 use kraken_provision::{
     init::{
         self, Agent, Arguments, Prepared, shell,
@@ -103,7 +104,10 @@ impl Agent for BuiltInAgent<'_> {
         let config = agent_config(arguments)?;
         let (name, data) =
             (config.name().context("kraken.node")?, config.node.data.join(MODULES_FOLDER));
-        fs::create_dir_all(&data).context("the agent's folder")?;
+        [&config.node.data, &data]
+            .into_iter()
+            .try_for_each(|it| private::create_folder_with(it, private::TRAVERSABLE))
+            .context("the agent's folder")?;
         let host_key = init::has_systemd().then_some(Name::constant(HOST_KEY_SECRET));
         let names: Vec<Name> =
             boot::secret_names(&cfg).into_iter().chain(host_key.clone()).collect();

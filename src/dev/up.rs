@@ -12,10 +12,11 @@ mod module;
 mod stage;
 mod takedown;
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{fs::Permissions, net::SocketAddr, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use anyhow::Context as _;
 use futures_util::future::OptionFuture;
+use kraken_os::private;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -89,11 +90,13 @@ enum Home {
 impl Home {
     fn open(data: Option<PathBuf>) -> Result<Self, Failure> {
         let Some(data) = data else {
-            let folder = tempfile::Builder::new().prefix("kraken-").tempdir();
+            // Services may run as other users, each in a folder below it.
+            let mode = Permissions::from_mode(private::TRAVERSABLE);
+            let folder = tempfile::Builder::new().prefix("kraken-").permissions(mode).tempdir();
             return Ok(Self::Temporary(folder.context("cannot create a temporary folder")?));
         };
         let named = format!("cannot use the folder {}", data.display());
-        std::fs::create_dir_all(&data).with_context(|| named.clone())?;
+        private::create_folder_with(&data, private::TRAVERSABLE).with_context(|| named.clone())?;
         Ok(Self::Kept(data.canonicalize().context(named)?))
     }
 

@@ -2,6 +2,7 @@
 //! system modules. The scenarios are the functions of the scripts in `site/`.
 
 mod edits;
+mod private;
 
 use std::path::Path;
 

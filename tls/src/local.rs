@@ -54,7 +54,9 @@ pub(crate) async fn uid_of(peer: SocketAddr, own: SocketAddr) -> Option<u32> {
 pub fn short_path(socket: &Path) -> io::Result<(Option<File>, PathBuf)> {
     match (socket.parent(), socket.file_name()) {
         (Some(folder), Some(name)) if socket.as_os_str().len() > 107 => {
-            let folder = File::open(folder)?;
+            // The member's group may pass through its data folder, but not read it.
+            let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
+            let folder = File::from(rustix::fs::open(folder, flags, rustix::fs::Mode::empty())?);
             let short = Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name);
             Ok((Some(folder), short))
         }

@@ -8,6 +8,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use kraken_os::private;
+
 use super::Entry;
 
 /// Files that are kept.
@@ -63,7 +65,7 @@ impl Ring {
         let last = self.numbers().first().copied().unwrap_or(1);
         let is_full = fs::metadata(self.path(last)).is_ok_and(|it| it.len() >= self.file_bytes_max);
         let path = self.path(last + u64::from(is_full));
-        let mut file = File::options().create(true).read(true).append(true).open(path)?;
+        let mut file = private::options().create(true).read(true).append(true).open(path)?;
         // A line that a crash or a full disk has torn must not spoil the next.
         let mut end = *b"\n";
         file.read_at(&mut end, file.metadata()?.len().saturating_sub(1))?;

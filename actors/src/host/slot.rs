@@ -14,6 +14,7 @@ use serde_json::Value as Json;
 
 use super::{
     attempts::Attempts,
+    create_folder,
     jitter::seed_of,
     objects::{Looks, looks_of},
     options::HostOptions,
@@ -108,7 +109,9 @@ impl Slot {
     ) -> impl Future<Output = Result<Running, ConfigureError>> + use<> {
         let (factory, config, kit) = (self.factory.clone(), self.config.clone(), self.kit.clone());
         async move {
-            tokio::fs::create_dir_all(&kit.data).await.map_err(|error| {
+            let folder = kit.data.clone();
+            let created = tokio::task::spawn_blocking(move || create_folder(&folder)).await;
+            created.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
                 ConfigureError::Start(format!("folder {}: {error}", kit.data.display()))
             })?;
             factory.start(config, kit, home).await

@@ -14,6 +14,7 @@ use kraken_engine::model::{
     time::Millis,
     value::Value,
 };
+use kraken_os::private;
 use serde_json::Value as Json;
 use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -93,7 +94,7 @@ impl Harness {
         let authority = Arc::new(Authority::of(factory.manifest()));
         let stamps = Stamps::new(node.clone(), Clock::new());
         let data = folder.path().join(module.as_str());
-        std::fs::create_dir(&data).map_err(no_folder)?;
+        private::create_folder(&data).map_err(no_folder)?;
         let reporter = Reporter::new(module, stamps, queue).within(authority.clone());
         let kit = Kit { node, data, reporter };
         let running = factory.start(config.clone(), kit.clone(), Home::Current).await?;

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::PathBuf};
 
 use kraken_engine::fleet::sync::{cached::CachedCfg, fallback::Fallback, parents::Parent};
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use serde::{Deserialize, Serialize};
 
 /// The file.
@@ -60,7 +60,7 @@ impl CfgCache {
 
     /// Keeps this from now on; on stable storage when this returns. Waits for the disk.
     pub(super) fn keep(&self, kept: &CachedCfg) {
-        let written = fs::create_dir_all(&self.folder)
+        let written = private::create_folder(&self.folder)
             .and_then(|()| atomic_file::rewrite(&self.folder.join(NAME), &kept.encode()));
         if let Err(error) = written {
             let path = self.folder.display();
@@ -80,7 +80,7 @@ impl CfgCache {
     pub(super) fn keep_fallback(&self, bytes: Option<&[u8]>) {
         let path = self.folder.join(FALLBACK);
         let result = match bytes {
-            Some(bytes) => fs::create_dir_all(&self.folder)
+            Some(bytes) => private::create_folder(&self.folder)
                 .and_then(|()| atomic_file::rewrite(&path, bytes).map(drop)),
             None => fs::remove_file(&path),
         };
@@ -106,7 +106,7 @@ impl CfgCache {
     /// Replaces them. Waits for the disk.
     pub(super) fn keep_members(&self, configured: Vec<Parent>, learned: Vec<Parent>) {
         let path = self.folder.join(MEMBERS);
-        let written = fs::create_dir_all(&self.folder).and_then(|()| {
+        let written = private::create_folder(&self.folder).and_then(|()| {
             atomic_file::rewrite(&path, &serde_json::to_vec(&Members { configured, learned })?)
         });
         if let Err(error) = written {

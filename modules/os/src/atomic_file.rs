@@ -41,7 +41,7 @@ pub fn replace(
     fresh.place(path)
 }
 
-/// Durably replaces a file that has only one writer, with the default permissions, and returns it
+/// Durably replaces a file that has only one writer, for its owner alone, and returns it
 /// open for appending. The temporary file has the extension `tmp`; see [`Fresh::at`].
 pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<File> {
     rewrite_with(path, |mut file| file.write_all(bytes))
@@ -49,7 +49,7 @@ pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<File> {
 
 /// The same for content that is written in pieces.
 pub fn rewrite_with(path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> io::Result<File> {
-    let fresh = Fresh::at(&path.with_extension("tmp"), 0o666)?;
+    let fresh = Fresh::at(&path.with_extension("tmp"), 0o600)?;
     write(&fresh.file)?;
     let file = fresh.file.try_clone()?;
     fresh.place(path)?;

@@ -9,6 +9,7 @@ use std::{
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use kraken_engine::model::program::ProgramSpec;
+use kraken_os::private;
 
 pub use crate::sha256::checksum;
 
@@ -46,7 +47,7 @@ pub fn unpack(archive: &Path, spec: &ProgramSpec, folder: &Path) -> io::Result<(
     if folder.exists() {
         fs::remove_dir_all(folder)?;
     }
-    fs::create_dir_all(folder)?;
+    private::create_folder(folder)?;
     file.read_exact(&mut magic)?;
     file.rewind()?;
     if magic == GZIP {

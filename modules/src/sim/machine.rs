@@ -154,7 +154,8 @@ impl Run {
 impl World {
     /// The world of a folder, which is made if it is not there.
     pub(super) fn open(folder: PathBuf) -> Result<Self, Error> {
-        fs::create_dir_all(&folder).map_err(|source| Error::Io { path: folder.clone(), source })?;
+        kraken_os::private::create_folder(&folder)
+            .map_err(|source| Error::Io { path: folder.clone(), source })?;
         Ok(Self::Folder(folder))
     }
 

@@ -2,7 +2,7 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 
 /// The content of a file; `None` if there is none.
 pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, String> {
@@ -23,7 +23,8 @@ pub(super) fn drift(path: &str, content: Option<&str>) -> Result<Option<String>,
     Ok((read(path)?.as_deref() != content.map(str::as_bytes)).then(|| format!("{path} differs")))
 }
 
-/// Gives a file this content, or removes it. An existing file keeps its mode.
+/// Gives a file this content, or removes it. An existing file keeps its mode, and a new one is
+/// private in a private folder, such as that of a module.
 pub(super) fn write(
     path: impl AsRef<Path>,
     content: Option<impl AsRef<[u8]>>,
@@ -33,8 +34,10 @@ pub(super) fn write(
         return Ok(());
     }
     let replace = |bytes| {
-        let mode = fs::metadata(path).map_or(0o644, |it| it.mode());
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let folder = path.parent().and_then(|it| it.metadata().ok());
+        let is_closed = folder.is_some_and(|it| it.mode() & 0o777 == private::CLOSED);
+        let mode = fs::metadata(path).map_or(if is_closed { 0o600 } else { 0o644 }, |it| it.mode());
         atomic_file::replace(
             &path.canonicalize().unwrap_or_else(|_| path.into()),
             bytes,

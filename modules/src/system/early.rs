@@ -66,8 +66,9 @@ pub async fn before_init(
     sources: &Sources,
     data: &Path,
 ) -> io::Result<()> {
-    // Not by the modules, whose folders are for root alone: services have theirs beside them.
-    fs::create_dir_all(data.join("file"))?;
+    for module in ["file", "userGroups", "users", "units"] {
+        kraken_actors::host::create_folder(&data.join(module))?;
+    }
     let files = sources.open(node, &cfg);
     let disks = disk_mount_points(&cfg);
     let is_on_disk = |prefix: &str| {

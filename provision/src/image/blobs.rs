@@ -12,6 +12,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     io::{self, Read as _, Seek, SeekFrom, Write},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -127,9 +128,10 @@ impl Blobs {
         if self.renew(blob)? {
             return Ok(blob.bytes);
         }
-        fs::create_dir_all(&self.folder)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
         let part = self.part(&blob.digest);
-        let mut file = File::options().create(true).read(true).append(true).open(&part)?;
+        let mut file =
+            File::options().create(true).read(true).append(true).mode(0o600).open(&part)?;
         file.lock()?;
         // Whoever had the lock may have brought the last piece.
         if self.renew(blob)? {
@@ -159,7 +161,9 @@ impl Blobs {
                 return Err(Refused::Wrong(blob.digest.clone()));
             }
             if chunks.len() > 1 {
-                let mut list = File::create(self.list(&digest))?;
+                let mut options = File::options();
+                options.write(true).create(true).truncate(true).mode(0o600);
+                let mut list = options.open(self.list(&digest))?;
                 list.write_all(&serde_json::to_vec(&chunks).map_err(io::Error::from)?)?;
                 list.sync_all()?;
             }

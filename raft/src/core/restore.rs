@@ -136,7 +136,7 @@ fn pass(pieces: &Sender<Bytes>, piece: Bytes) -> io::Result<()> {
 /// Writes what comes into a file, and goes back to its beginning.
 fn receive(path: &std::path::Path, pieces: &mut Receiver<Bytes>) -> io::Result<std::fs::File> {
     use io::{Seek, Write};
-    let mut options = std::fs::File::options();
+    let mut options = kraken_os::private::options();
     let mut file = options.read(true).write(true).create(true).truncate(true).open(path)?;
     let mut bytes = 0;
     while let Some(piece) = pieces.blocking_recv() {

@@ -18,7 +18,7 @@ use kraken_engine::{
     model::{id::Revision, time::Millis},
     store::history::Record,
 };
-use kraken_os::atomic_file::sync_folder;
+use kraken_os::{atomic_file::sync_folder, private};
 
 use super::{Retention, Shelf};
 use crate::codec::encode;
@@ -152,7 +152,7 @@ impl Files {
     /// is held before the log is applied. What lies before damage, or before what is missing up to
     /// there, is forgotten, for it could not be told without a hole.
     pub(super) fn open(shelf: Shelf, state: Revision) -> io::Result<Self> {
-        fs::create_dir_all(&shelf.folder)?;
+        private::create_folder(&shelf.folder)?;
         let (volumes, buffer) = (Vec::new(), Vec::new());
         let mut files = Self { shelf, volumes, last: Revision::default(), lost: None, buffer };
         files.read_all()?;
@@ -329,7 +329,7 @@ impl Files {
     fn begin(&mut self, after: Revision) -> io::Result<()> {
         let path = self.shelf.folder.join(format!("{:020}.past", after.get()));
         let file =
-            File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
+            private::options().read(true).write(true).create(true).truncate(true).open(&path)?;
         let before = self.volumes.last();
         let header = Header {
             after,

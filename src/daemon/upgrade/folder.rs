@@ -18,7 +18,10 @@ use std::{
 };
 
 use kraken_engine::{model::upgrade::LEASE_MS, store::LEVEL};
-use kraken_os::atomic_file::{replace, sync_folder};
+use kraken_os::{
+    atomic_file::{replace, sync_folder},
+    private,
+};
 use kraken_provision::image::blobs::Blobs;
 use kraken_types::blob::{Blob, Digest};
 use nix::unistd::geteuid;
@@ -210,8 +213,8 @@ impl Folder {
         if let Some(other) = self.lock_owner().filter(|it| it != owner) {
             return Err(io::Error::other(format!("another upgrade is in progress, by {other}")));
         }
-        fs::create_dir_all(&self.path)?;
-        fs::write(self.path.join("lock"), owner)
+        private::create_folder(&self.path)?;
+        private::write(self.path.join("lock"), owner)
     }
 
     pub(super) fn unlock(&self, owner: &str) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! One node as a process of this very program: started, watched, started again when it dies, ended.
 
 use std::{
-    fs::{self, File},
+    fs,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use kraken_os::private;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -123,7 +124,7 @@ impl Keeping {
 /// Starts the process of a node in a process group of its own, so that Ctrl-C reaches only us.
 /// The pipe to its standard input is closed with us, however we end.
 pub(crate) fn start(program: &Path, node: &Node) -> Result<Child, Failure> {
-    let log = File::options().create(true).append(true).open(node.log());
+    let log = private::options().create(true).append(true).open(node.log());
     let log = log.with_context(|| format!("cannot write {}", node.log().display()))?;
     let errors = log.try_clone().context("cannot share the log")?;
     let mut command = Command::new(program);

@@ -18,6 +18,7 @@ use kraken_engine::{
     fleet::sync::parents::Parent,
     model::{id::Name, object::Labels},
 };
+use kraken_os::private;
 use serde::{Deserialize, Serialize};
 
 /// Members of the cluster.
@@ -149,7 +150,7 @@ impl Layout {
         };
         let file = folder.join(LAYOUT_FILE);
         let text = toml::to_string(&layout).context("the layout")?;
-        fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+        private::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
         Ok(layout)
     }
 
@@ -278,8 +279,9 @@ impl Layout {
                 config.modules.insert(Name::constant("machines"), machines::power(home, self)?);
                 config.modules.insert(power, machines::power(home, self)?);
             }
-            fs::create_dir_all(&node.folder)
-                .and_then(|()| fs::write(node.config(), config.to_string()))
+            private::create_folder_with(&node.folder, private::TRAVERSABLE)
+                .and_then(|()| private::restrict(&node.log(), private::CLOSED))
+                .and_then(|()| private::write(node.config(), config.to_string()))
                 .with_context(|| format!("cannot write {}", node.config().display()))?;
         }
         Ok(())

@@ -11,6 +11,7 @@ use kraken_actors::task;
 use kraken_client::{Client, WriteQuery};
 use kraken_engine::model::id::Name;
 use kraken_modules::power::qemu::{self, Qemu};
+use kraken_os::private;
 use kraken_provision::{
     image::{Cards, Parts, missing_here},
     net::pool::Pool,
@@ -67,6 +68,10 @@ impl Machines {
         args: &super::Args,
     ) -> Result<Self, Failure> {
         let qemu = qemu_table(home, layout)?.try_into().context("[modules.power.qemu]")?;
+        let machines = folder(home);
+        private::create_folder(&machines)
+            .and_then(|()| private::restrict(&machines, private::CLOSED))
+            .with_context(|| format!("cannot use the folder {}", machines.display()))?;
         Ok(Self {
             parts: parts(&args.kernel, layout.uefi)?,
             folder: home.join(IMAGE_FOLDER),

@@ -638,6 +638,7 @@ failed_module_of_a_path() {
 source "$(dirname "$0")/edits.sh"
 source "$(dirname "$0")/expressions.sh"
 source "$(dirname "$0")/imports.sh"
+source "$(dirname "$0")/private.sh"
 source "$(dirname "$0")/rollouts.sh"
 source "$(dirname "$0")/sources.sh"
 "$@"

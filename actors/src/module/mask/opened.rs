@@ -9,7 +9,7 @@ use std::{
 
 use kraken_engine::model::{id::Name, security::Fingerprint};
 use kraken_identity::{fingerprint, random};
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use serde::{Deserialize, Serialize};
 
 /// How many versions of a secret are masked.
@@ -108,7 +108,7 @@ impl Opened {
         let folder = self.folder.clone().filter(|_| !is_saved)?;
         let (path, bytes) = (folder.join(format!("{name}.json")), serde_json::to_vec(history));
         Some(move || {
-            fs::create_dir_all(folder)?;
+            private::create_folder(folder)?;
             atomic_file::replace(&path, &bytes?, 0o600, |_| Ok(()))
         })
     }

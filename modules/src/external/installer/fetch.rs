@@ -14,6 +14,7 @@ use kraken_engine::model::{
     program::{ARCHIVE_BYTES_MAX, Program},
     reach::{Request, Response},
 };
+use kraken_os::private;
 
 use super::shelf::{Release, Shelf};
 use crate::external::archive::{checksum, verified};
@@ -41,7 +42,8 @@ pub(super) async fn release(
     let program = Arc::new(Program::decode(&description)?);
     let (spec, archive) = (&program.spec, shelf.archive(&program));
     if verified(&archive, spec).is_err() {
-        fs::create_dir_all(&shelf.folder)?;
+        // A program that runs as another user has its files below it.
+        private::create_folder_with(&shelf.folder, private::TRAVERSABLE)?;
         let mut file =
             File::options().write(true).create(true).truncate(true).mode(0o600).open(&archive)?;
         if let Some(url) = &spec.url {

@@ -130,7 +130,7 @@ impl Blobs {
         let (part, opened) = (path.with_extension("part"), path.with_extension("part"));
         let (output, mut held) = blocking(move || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-            let output = File::options().create(true).append(true).open(opened)?;
+            let output = File::options().create(true).append(true).mode(0o600).open(opened)?;
             let held = output.metadata()?.len();
             Ok((Arc::new(output), held))
         })

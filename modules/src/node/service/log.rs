@@ -23,7 +23,7 @@ const TAIL_BYTES: u64 = 512;
 
 /// Opens the file that takes the output.
 pub(super) fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).read(true).mode(0o640).open(path)
+    OpenOptions::new().create(true).append(true).read(true).mode(0o600).open(path)
 }
 
 /// Sees to it that there is a file, where the folder is still there.
@@ -88,7 +88,7 @@ fn copy_end(mut file: &File, to: &Path, bytes_max: u64) -> io::Result<()> {
     let length = file.metadata()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(bytes_max)))?;
     let mut copy =
-        OpenOptions::new().create(true).write(true).truncate(true).mode(0o640).open(to)?;
+        OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(to)?;
     io::copy(&mut file, &mut copy)?;
     Ok(())
 }

@@ -16,12 +16,12 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
 use kraken_engine::model::id::Name;
-use kraken_os::atomic_file;
+use kraken_os::{atomic_file, private};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -149,14 +149,9 @@ impl Folder {
     /// Makes the folder, and the working folder as one of `owner`.
     pub(super) fn create(&self, owner: Option<&Owner>) -> Result<(), Error> {
         // Others may pass through to the working folder; they may not list.
-        let make = |path: &Path, mode| {
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(mode)
-                .create(path)
-                .map_err(|e| io_at(path, e))
-        };
-        make(&self.0, 0o711)?;
+        let make =
+            |path: &Path, mode| private::create_folder_with(path, mode).map_err(|e| io_at(path, e));
+        make(&self.0, private::TRAVERSABLE)?;
         let work = self.work();
         make(&work, 0o755)?;
         if let Some(owner) = owner {

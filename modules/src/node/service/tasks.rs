@@ -23,6 +23,7 @@ use kraken_engine::model::{
     state::State,
     workload::{CHECK, ONCE, PASS, SOLO, kinds},
 };
+use kraken_os::private;
 
 use super::{Config, SHUTDOWN_GRACE, keeper::Keeper};
 use crate::runtime::{
@@ -108,11 +109,11 @@ impl Tasks {
         }
         let data = self.folder(&task.view());
         let is_old = data.exists();
-        fs::create_dir_all(&data)?;
+        private::create_folder_with(&data, private::TRAVERSABLE)?;
         if task.view().key.kind.as_str() == SOLO {
             self.unclaimed.borrow_mut().remove(&data);
             task.state.is_inherited.set(is_old);
-            if let Err(error) = fs::write(data.join(SOLO_MARK), "") {
+            if let Err(error) = private::write(data.join(SOLO_MARK), "") {
                 tracing::warn!(%error, "cannot mark the folder of a solo");
             }
         }
@@ -239,7 +240,7 @@ impl Backend for Tasks {
                 .await
                 .unwrap_or(Err("its process has exited".to_owned()));
             ran.map_err(|why| MutateError::transient(format!("once: {why}")))?;
-            fs::write(self.folder(view).join(".once"), format!("{once:?}"))
+            private::write(self.folder(view).join(".once"), format!("{once:?}"))
                 .map_err(MutateError::transient)?;
         }
         step("Limit").await

@@ -150,7 +150,7 @@ async fn verify_as(unit: &str, text: &str) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     // After a colon, `verify` expects an alias.
     let file = folder.path().join(unit.replace(':', "_")).display().to_string();
-    std::fs::write(&file, [PROBE, text].concat())?;
+    kraken_os::private::write(&file, [PROBE, text].concat())?;
     match complaint(&analyze(["verify", "--man=no", &file]).await?, &file)? {
         None => unknown_word(text).await,
         found => Ok(found),

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_client::{Client, Error, ListQuery};
+use kraken_os::private;
 use kraken_types::view::{List, ObjectView};
 use serde_json::{Value as Json, json};
 
@@ -96,7 +97,7 @@ impl Bundle<'_> {
 
     fn write(&self, file: &str, text: &str) -> Result<(), Failure> {
         let file = self.folder.join(file);
-        fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+        private::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::{
     io::ErrorKind,
     net::{SocketAddr, TcpListener},
     os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use futures_util::future::join_all;
@@ -75,11 +75,12 @@ impl Installation {
     pub(super) async fn check(&self) -> Vec<Finding> {
         let (role, data) = (self.role, &self.config.node.data);
         let mut findings = vec![rules::config(&self.file, &self.config)];
-        let is_denied = |folder: &Path| {
-            fs::read_dir(folder).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+        let is_denied = |name: &str| {
+            let opened = fs::File::open(data.join(name));
+            opened.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
         };
         let mut status = None;
-        if is_denied(&data.join(IDENTITY_FOLDER)) {
+        if is_denied(IDENTITY_FOLDER) || is_denied(daemon::LOCK_FILE) {
             let message = format!("this user cannot read {}", data.display());
             findings.push(Level::Skipped.of("service", message, "run kraken doctor as root"));
         } else {

@@ -8,6 +8,7 @@ use std::{
 use anyhow::Context as _;
 use kraken_engine::plan::catalog::Catalog;
 use kraken_manifest::ansible::{Imported, Input, Translation, import};
+use kraken_os::private;
 
 use crate::{exit::Failure, terminal::console::Console};
 
@@ -95,6 +96,10 @@ impl Args {
             import(&input, catalog, kraken_modules::check).map_err(Failure::failed)?;
         let lines = report(&imported, &self.out);
         imported.files.insert(REPORT.into(), (lines.join("\n") + "\n").into_bytes());
+        // It gets copies of variables and sources that may be private.
+        private::create_folder(&self.out)
+            .and_then(|()| private::restrict(&self.out, private::CLOSED))
+            .with_context(|| format!("cannot create {}", self.out.display()))?;
         for (name, bytes) in &imported.files {
             let path = self.out.join(name);
             let written =

@@ -154,7 +154,7 @@ impl<'a> Machine<'a> {
         create_folder(Path::new(STATE_FOLDER), 0o755)?;
         create_folder(
             &self.role.data_folder(),
-            if self.role == Role::Server { 0o700 } else { 0o755 },
+            if self.role == Role::Server { 0o700 } else { 0o711 },
         )
     }
 
