@@ -2,6 +2,8 @@
 //!
 //! A parent says UP when a session begins and DOWN when it is over. Others may only think that it
 //! is over, because they have lost the parent; where it goes on, the parent says UP again.
+//!
+//! A member has a session with each other member, and is UP while any of them lives.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +39,29 @@ impl Fleet {
         self.say_link(uid, epoch, (link, self.me.clone()), now)
     }
 
-    /// The same where `writer` says it.
+    /// Overrules a DOWN of a member that is known here to run. It may be of any of its sessions.
+    pub(super) fn keep_up(&mut self, member: &Name, now: Millis) -> Touched {
+        let is_down = |uid: &Uid| self.link_epoch(*uid).get() > 0 && !self.is_up(*uid);
+        let Some(uid) = self.node(member).map(|it| it.uid).filter(is_down) else {
+            return Touched::default();
+        };
+        self.say_link(uid, self.link_epoch(uid), (Link::Up, self.me.clone()), now)
+    }
+
+    /// The epoch in which a member is DOWN after its session here has ended. That is the latest
+    /// one, unless the link was reported by a member that `is_here` and will report its end too.
+    pub(super) fn epoch_of_end(
+        &self,
+        (uid, ended): (Uid, SessionEpoch),
+        is_here: impl Fn(&Name) -> bool,
+    ) -> SessionEpoch {
+        match self.seen(uid).and_then(up_link) {
+            Some(link) if !is_here(&link.stamp.writer) => ended.max(self.link_epoch(uid)),
+            _ => ended,
+        }
+    }
+
+    /// The same as [`set_link`](Self::set_link) where `writer` says it.
     pub(super) fn say_link(
         &mut self,
         uid: Uid,

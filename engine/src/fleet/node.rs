@@ -187,7 +187,17 @@ impl Node {
                 self.set_link((uid, epoch), Link::Down, text, now);
             }
         }
+        // The last member has no sessions left.
+        self.keep_up(reach.members().iter().chain(members.iter().eq([&me]).then_some(&me)), now);
         self.tend_marks(now);
+    }
+
+    /// Reports these members as UP again where the end of another session has made them DOWN.
+    fn keep_up<'a>(&mut self, members: impl IntoIterator<Item = &'a Name>, now: Millis) {
+        for member in members {
+            let touched = self.fleet.keep_up(member, now);
+            self.seen(touched);
+        }
     }
 
     /// A node whose agent has restarted is not converged until the new process reports it.

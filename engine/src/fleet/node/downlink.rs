@@ -6,6 +6,7 @@
 //! | it is let in, and no newer session of it is here | its link is up; it is offered its Cfg |
 //! | a member or a relay is let in, also below | who was attached to it before may be lost |
 //! | it tells what was seen | that is merged before it is acknowledged |
+//! | it says that a member is down that is attached here | that member is up again |
 //! | an idle leaf sends a heartbeat | it is answered without the node |
 //! | the session ends | orders in its hands are lost once that is sure; nodes below it have left |
 //! | and was the child's newest | its link is down; who was attached to it may be lost |
@@ -282,7 +283,11 @@ impl Downlink {
         if !is_newest {
             return actions;
         }
-        own.set_link((uid, epoch), Link::Down, format!("{node} lost: {why}"), now);
+        let last = match role {
+            Role::Member => own.fleet.epoch_of_end((uid, epoch), |it| parent.reach.has(it)),
+            Role::Relay | Role::Leaf => epoch,
+        };
+        own.set_link((uid, last), Link::Down, format!("{node} lost: {why}"), now);
         if !parent.reach.has(&node) {
             own.set_attached(&node, false);
         }
@@ -340,6 +345,9 @@ impl Downlink {
         if let Some(teller) = self.attached.as_ref().filter(|_| !merges.is_empty()) {
             parent.merged.iter_mut().for_each(|merged| merged.extend_from_slice(&merges));
             parent.node.merge(&teller.node, merges, parent.clock);
+            if teller.role == Role::Member {
+                parent.node.keep_up(parent.reach.members(), parent.clock.now());
+            }
         }
         let mut actions = Vec::new();
         for effect in others {
