@@ -6,17 +6,18 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use kraken_engine::{
-    fleet::node,
+    fleet::{node, stamper::Stamper},
     model::{
-        dsc::{HybridClock, Stamp},
+        dsc::Stamp,
         id::Name,
+        mutex::lock,
         span::Micros,
         time::{Ahead, Millis, Moment, whole_ms},
     },
@@ -81,7 +82,8 @@ impl Clock {
 
     /// Now, by both.
     pub fn moment(&self) -> Moment {
-        Moment { steady: self.steady(), ahead: self.ahead() }
+        let steady = self.steady();
+        Moment { steady, ahead: Ahead::between(self.wall(), steady) }
     }
 
     /// How far the one is ahead of the other.
@@ -125,36 +127,52 @@ fn since_start(time: Timespec) -> Duration {
 /// The node's hybrid clock, shared by all that look.
 #[derive(Debug, Clone)]
 pub struct Stamps {
-    hybrid: Arc<Mutex<HybridClock>>,
+    stamper: Arc<Mutex<Stamper>>,
     pub(crate) clock: Clock,
 }
 
 impl Stamps {
     /// The stamps of a node.
     pub fn new(node: Name, clock: Clock) -> Self {
-        Self { hybrid: Arc::new(Mutex::new(HybridClock::new(node))), clock }
+        Self { stamper: Arc::new(Mutex::new(Stamper::new(node))), clock }
     }
 
     /// The next stamp; later than all before.
     pub fn next(&self) -> Stamp {
-        let now = self.clock.latest();
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp(now)
+        self.since(Duration::ZERO)
     }
 
     /// The stamp of a look that began so long ago.
     pub(crate) fn since(&self, age: Duration) -> Stamp {
-        let now = self.clock.latest();
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).stamp_since(now, whole_ms(age))
+        let mut stamper = lock(&self.stamper);
+        let now = stamper.physical(self.clock.moment());
+        stamper.hybrid().stamp_since(now, whole_ms(age))
     }
 
     /// Moves the clock beyond a stamp that was seen elsewhere.
     pub fn advance_to(&self, ms: u64) {
-        self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).advance_to(ms);
+        lock(&self.stamper).hybrid().advance_to(ms);
     }
 
     /// The highest time given or shown.
     pub fn reading(&self) -> Millis {
-        Millis::new(self.hybrid.lock().unwrap_or_else(PoisonError::into_inner).reading())
+        Millis::new(lock(&self.stamper).hybrid().reading())
+    }
+
+    /// How far the physical time of stamps is ahead of the steady clock.
+    pub(crate) fn ahead(&self) -> Ahead {
+        let now = self.clock.moment();
+        Ahead::between(lock(&self.stamper).physical(now), now.steady)
+    }
+
+    /// Whether the machine's clock was set back since this was last true.
+    pub(crate) fn went_back(&self) -> bool {
+        lock(&self.stamper).went_back(self.clock.moment())
+    }
+
+    /// Whether a stamp is from before the hybrid clock was taken back.
+    pub(crate) fn is_void(&self, stamp: &Stamp) -> bool {
+        lock(&self.stamper).is_void(stamp)
     }
 }
 
@@ -164,7 +182,7 @@ impl node::Clock for Stamps {
     }
 
     fn latest(&self) -> Millis {
-        self.clock.latest()
+        lock(&self.stamper).physical(self.clock.moment())
     }
 
     fn stamp(&mut self) -> Stamp {
@@ -177,6 +195,10 @@ impl node::Clock for Stamps {
 
     fn hybrid_ms(&self) -> u64 {
         self.reading().get()
+    }
+
+    fn rewind(&mut self, floor_ms: u64) -> bool {
+        lock(&self.stamper).rewind(floor_ms, self.clock.moment())
     }
 }
 

@@ -158,9 +158,9 @@ impl StateHandle {
 
     /// The same of many looks, in their order.
     pub async fn observe_all(&self, seen: Vec<Seen>) {
-        self.tell(move |State { node, clock, .. }| {
-            node.fleet.set_ahead(clock.ahead());
-            for (uid, stamp, values) in seen {
+        self.tell(move |State { node, clock, stamps, .. }| {
+            node.fleet.set_ahead(stamps.ahead());
+            for (uid, stamp, values) in seen.into_iter().filter(|it| !stamps.is_void(&it.1)) {
                 node.observe(uid, &stamp, values, clock.steady());
             }
         })
@@ -175,6 +175,7 @@ impl StateHandle {
         self.tell(move |state| {
             let now = state.clock.steady();
             for (uid, stamp, values) in words {
+                let stamp = if state.stamps.is_void(&stamp) { state.stamps.next() } else { stamp };
                 state.node.publish(uid, &stamp, values, now);
             }
             state.record(happened);
@@ -216,7 +217,12 @@ impl StateHandle {
     /// What this node sees of an object from now on is told afresh, once.
     pub async fn renew(&self, uid: Uid) {
         let stamp = self.stamps.next();
-        self.tell(move |state| state.node.fleet.renew(uid, &stamp)).await;
+        self.tell(move |state| {
+            if !state.stamps.is_void(&stamp) {
+                state.node.fleet.renew(uid, &stamp);
+            }
+        })
+        .await;
     }
 
     /// Something happened here.

@@ -18,8 +18,10 @@ pub mod order;
 mod pause;
 mod related;
 mod renewal;
+mod restamp;
 pub mod route;
 mod shown;
+pub mod stamper;
 pub mod sync;
 mod synced;
 #[cfg(test)]
@@ -38,6 +40,7 @@ pub use crate::model::link::{LINK_PATH, Link, latest_ms, up_link};
 use crate::{
     fleet::journal::is_memorable,
     model::{
+        deferral,
         dense::DenseMap,
         dsc::{Dsc, Observed, Sighting, Stamp},
         guards,
@@ -154,7 +157,7 @@ impl Fleet {
 
     /// How far the time of day, by which looks are stamped, is ahead of the time that is told here.
     pub fn set_ahead(&mut self, ahead: Ahead) {
-        self.ahead = ahead.or_nothing();
+        self.ahead = ahead;
     }
 
     /// Takes a new catalog.
@@ -430,6 +433,9 @@ impl Fleet {
         let dsc = Arc::make_mut(held.entry(uid).or_default());
         let heard = sightings.into_iter().map(|(path, it)| (path, Observed { seen_at: now, ..it }));
         dsc.merge_all(heard, |path| touched.paths.extend(known.then_some((uid, path))));
+        if deferral::is_outdated(dsc) {
+            deferral::clear(dsc);
+        }
         touched
     }
 
@@ -447,29 +453,5 @@ impl Fleet {
     /// How often something was refused because too much was said of objects that are not known.
     pub fn refused(&self) -> u64 {
         self.refused
-    }
-
-    /// What this node has seen so far counts as seen at `stamp`, and so does what a look shows that
-    /// has begun: its clock was moved there, beyond what it had stamped in an earlier life, which
-    /// would win over what it sees in this one.
-    pub fn restamp(&mut self, stamp: &Stamp) -> Touched {
-        self.born = Some(stamp.clone());
-        let mut touched = Touched::default();
-        for (uid, held) in &mut self.dsc {
-            let own = |(path, observed): (&Path, &Observed)| {
-                let own = observed.stamp.writer == self.me && path.as_str() != LINK_PATH;
-                (own && observed.stamp < *stamp).then(|| (path.clone(), observed.clone()))
-            };
-            let own: Vec<Sighting> = held.iter().filter_map(own).collect();
-            if own.is_empty() {
-                continue;
-            }
-            let dsc = Arc::make_mut(held);
-            for (path, observed) in own {
-                dsc.merge(path.clone(), Observed { stamp: stamp.clone(), ..observed });
-                touched.paths.push((*uid, path));
-            }
-        }
-        touched
     }
 }

@@ -9,6 +9,7 @@ pub mod boot;
 pub mod command;
 pub mod confirmation;
 pub mod data;
+pub(crate) mod deferral;
 pub(crate) mod dense;
 pub mod dsc;
 pub mod elf;

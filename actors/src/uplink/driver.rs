@@ -206,7 +206,12 @@ impl Owner for Driver {
 
 impl Driver {
     fn hand(&self, input: Input) -> Vec<Effect> {
-        self.own.uplink().take(input)
+        let (mut uplink, options) = (self.own.uplink(), &self.options);
+        let is_due = matches!(input, Input::Tick) && options.toward.is_none();
+        if is_due && uplink.child.is_attached() && options.state.stamps().went_back() {
+            return uplink.child.clock_went_back();
+        }
+        uplink.take(input)
     }
 
     /// Asks the parent about a node below, or tells that it has left.

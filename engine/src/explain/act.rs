@@ -42,6 +42,12 @@ pub fn who_must_act(
     if status.is_some_and(Status::is_paused) {
         return "root on the node: run `kraken agent resume` there".to_owned();
     }
+    if let Some(host) = subject.object.host().filter(|_| status.is_some_and(Status::is_deferred)) {
+        return format!(
+            "an operator: correct the clock of {host}, which is ahead, or that of its parent; if \
+             both are right, restart Kraken on both"
+        );
+    }
     if let Some(moving) = moving(subject, status) {
         return moving;
     }

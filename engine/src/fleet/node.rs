@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     model::{
+        deferral,
         dsc::{Sighting, Stamp},
         event::{Event, EventKind, Happening},
         id::{Name, Revision, SessionEpoch, Uid},
@@ -55,6 +56,11 @@ pub trait Clock {
     fn advance_to(&mut self, ms: u64);
     /// The highest time that the hybrid clock has given or was shown.
     fn hybrid_ms(&self) -> u64;
+    /// If the machine's clock was set back, takes the hybrid clock back too, to no earlier than
+    /// `floor_ms`. Returns whether it did.
+    fn rewind(&mut self, _floor_ms: u64) -> bool {
+        false
+    }
 }
 
 /// What has changed at a node. The lists may name something twice.
@@ -84,6 +90,8 @@ pub struct Node {
     standing: Option<Standing>,
     /// How often it has attached, as a relay.
     sessions: u64,
+    /// How often it has dropped reports of the nodes below it, because its clock was set back.
+    resets: u64,
 }
 
 impl Node {
@@ -97,6 +105,7 @@ impl Node {
             marks,
             standing: None,
             sessions: 0,
+            resets: 0,
         }
     }
 
@@ -209,11 +218,13 @@ impl Node {
         }
     }
 
-    /// An object whose latest status cannot be accepted yet must not show its earlier one.
-    fn defer_status(&mut self, uid: Uid, paths: &[Path], clock: &mut dyn Clock) {
-        let deferral = self.fleet.seen(uid).and_then(|it| Status::deferral(it, paths, clock.now()));
-        if let Some(sightings) = deferral {
-            let touched = self.fleet.merge(uid, sightings, clock.now());
+    /// An object whose host's reports cannot be accepted yet must not show its earlier status.
+    fn defer_status(&mut self, uid: Uid, writers: &[Name], clock: &mut dyn Clock) {
+        let host = self.fleet.object(uid).and_then(|it| it.host());
+        let is_marked = self.fleet.seen(uid).is_some_and(deferral::is_deferred);
+        if let Some(writer) = host.filter(|it| writers.contains(it) && !is_marked) {
+            let mark = deferral::mark(Stamp { writer, ..clock.stamp() }, clock.now());
+            let touched = self.fleet.merge(uid, vec![mark], clock.now());
             self.seen(touched);
         }
     }

@@ -223,7 +223,7 @@ pub fn sighting_digest(path: &Path, observed: &Observed) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Hybrid logical clock: never goes back, never falls behind a stamp it was shown.
+/// Hybrid logical clock: until it is reset, never goes back or falls behind a stamp it was shown.
 #[derive(Debug, Clone)]
 pub struct HybridClock {
     writer: Name,
@@ -275,7 +275,8 @@ impl HybridClock {
         }
     }
 
-    fn move_to(&mut self, ms: u64) {
+    /// Sets the clock, also to an earlier time.
+    pub fn move_to(&mut self, ms: u64) {
         (self.ms, self.counter, self.stood_ms, self.last) = (ms, 0, 0, None);
     }
 

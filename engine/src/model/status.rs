@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{
     batch,
+    deferral::{CLOCK_AHEAD, is_deferred, marked_at},
     dsc::{Dsc, Observed, Sighting},
     id::Revision,
     inherit,
@@ -127,9 +128,6 @@ enum Field {
     NextRetry,
 }
 
-const CLOCK_AHEAD: &str =
-    "its clock is ahead, or that of its parent node; correct that, and restart Kraken on both";
-
 const FIELDS: [&str; 10] = [
     "phase",
     "revision",
@@ -226,6 +224,7 @@ impl Status {
     pub fn phase_of(dsc: &Dsc) -> Option<PhaseName> {
         let phase = |lane: Lane| dsc.value(lane.path(Field::Phase).as_str());
         match (phase(Lane::Itself), phase(Lane::Quorum), dsc.get(LINK_PATH)) {
+            _ if is_deferred(dsc) => Self::of(dsc).map(|status| status.phase),
             (None, None, _) => None,
             (None, Some(one), None) | (Some(one), None, None) => PhaseName::from_str(one.as_str()?),
             _ => Self::of(dsc).map(|status| status.phase),
@@ -280,21 +279,32 @@ impl Status {
         Some((path, Observed { value, stamp, seen_at: now }))
     }
 
-    /// The observations that stand in for `deferred` paths of a status, which came with a clock
-    /// that is too far ahead. They lose to those when they come again. A failure stays visible.
-    pub(crate) fn deferral(dsc: &Dsc, deferred: &[Path], now: Millis) -> Option<Vec<Sighting>> {
-        let [phase, reason] = [Field::Phase, Field::Reason].map(|it| Lane::Itself.path(it));
-        let held = dsc.get(phase.as_str()).filter(|_| deferred.contains(phase))?;
-        PhaseName::from_str(held.value.as_ref()?.as_str()?)
-            .filter(|it| matches!(it, PhaseName::Converged | PhaseName::InFlight))?;
-        let texts = [(phase, PhaseName::Waiting.as_str()), (reason, CLOCK_AHEAD)];
-        let sightings =
-            texts.into_iter().filter(|it| deferred.contains(it.0)).map(|(path, text)| {
-                let mut stamp = dsc.get(path.as_str()).unwrap_or(held).stamp.clone();
-                stamp.counter = stamp.counter.saturating_add(1);
-                (path.clone(), Observed { value: Some(text.into()), stamp, seen_at: now })
-            });
-        Some(sightings.collect())
+    /// The status of an object whose reports are deferred. Of the last one that was accepted, only
+    /// a failure or a freeze stays visible.
+    fn deferred(last: Option<Self>, dsc: &Dsc) -> Self {
+        let waiting = |revision, since| Self {
+            phase: PhaseName::Waiting,
+            revision,
+            step: None,
+            reason: Some(CLOCK_AHEAD.to_owned()),
+            reason_code: None,
+            waits_for: None,
+            since,
+            attempts: 0,
+            last_error: None,
+            next_retry: None,
+        };
+        let Some(last) = last else { return waiting(Revision::default(), marked_at(dsc)) };
+        if matches!(last.phase, PhaseName::Converged | PhaseName::InFlight | PhaseName::Waiting) {
+            return waiting(last.revision, last.since);
+        }
+        let rest = last.reason.as_ref().map_or_default(|it| format!("; {it}"));
+        Self { reason: Some(format!("{CLOCK_AHEAD}{rest}")), ..last }
+    }
+
+    /// Whether it is that of an object whose reports are deferred.
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.reason.as_ref().is_some_and(|it| it.starts_with(CLOCK_AHEAD))
     }
 
     /// The observation by which a node says that it is converged.
@@ -308,7 +318,8 @@ impl Status {
     /// What is known of where an object stands: what its deciders said, unless it is a node whose
     /// link is down. Then nobody knows how it is now.
     pub fn of(dsc: &Dsc) -> Option<Self> {
-        let said = Self::said(dsc)?;
+        let said = Self::said(dsc);
+        let said = if is_deferred(dsc) { Self::deferred(said, dsc) } else { said? };
         let down = dsc.get(LINK_PATH).filter(|link| link.value == Some(Link::Down.as_str().into()));
         let Some(link) = down else { return Some(said) };
         if let Some(starting) = Self::starting(dsc) {

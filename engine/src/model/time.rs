@@ -77,12 +77,6 @@ impl Ahead {
         day.moved(self.0.saturating_neg())
     }
 
-    /// The same, or nothing where the time of day is behind.
-    #[must_use]
-    pub fn or_nothing(self) -> Self {
-        Self(self.0.max(0))
-    }
-
     /// Whether it is so different from another that the clock has been set in between.
     pub fn is_step_from(self, other: Self) -> bool {
         self.0.abs_diff(other.0) >= STEP_MS
@@ -134,7 +128,6 @@ mod tests {
             assert_eq!(ahead.day(Millis::NEVER), Millis::NEVER);
             assert_eq!(ahead.steady(Millis::NEVER), Millis::NEVER);
             assert_eq!(ahead.is_step_from(Ahead::default()), day != steady);
-            assert_eq!(ahead.or_nothing().day(steady), day.max(steady));
         }
     }
 }

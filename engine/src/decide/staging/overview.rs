@@ -8,6 +8,7 @@ use std::{
 use super::{Facts, RolloutState, Survey, trial::is_failing};
 use crate::{
     model::{
+        deferral::CLOCK_AHEAD,
         id::{Name, Revision, Uid},
         link::{LINK_PATH, Link},
         manifest::NODE_KIND,
@@ -67,7 +68,21 @@ impl Overview {
                 None => all.push(next),
             }
         }
+        for overview in &mut all {
+            overview.name_deferred(facts);
+        }
         all
+    }
+
+    /// Names the nodes whose reports the rollout waits for in vain, before any other reason.
+    fn name_deferred(&mut self, facts: Facts<'_>) {
+        let nodes = self.in_flight.iter().filter_map(|it| facts.store.object(*it));
+        let deferred = nodes.filter(|it| facts.status(it).is_some_and(|it| it.is_deferred()));
+        let names = nodeset::fold(deferred.map(|it| it.key.name.as_str()));
+        if !names.is_empty() {
+            let rest = self.reason.as_ref().map_or_default(|it| format!(", and {it}"));
+            self.reason = Some(format!("{names}: {CLOCK_AHEAD}{rest}"));
+        }
     }
 
     fn of_survey(survey: Survey<'_>) -> Self {

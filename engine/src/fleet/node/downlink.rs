@@ -110,6 +110,8 @@ pub struct Downlink {
     asked_in: Option<u64>,
     /// The epoch that the child was told when it attached.
     cfg_epoch: Epoch,
+    /// [`Node::resets`] when the child attached.
+    resets: u64,
 }
 
 impl Downlink {
@@ -125,6 +127,7 @@ impl Downlink {
             told: BTreeMap::new(),
             asked_in: None,
             cfg_epoch: Epoch::FIRST,
+            resets: 0,
         }
     }
 
@@ -256,7 +259,7 @@ impl Downlink {
         parent.node.withdraw_status(uid, &below.hello, parent.clock);
         self.attach(&attached, parent.node, now);
         self.remember(below, parent.node);
-        self.cfg_epoch = welcome.cfg_epoch;
+        (self.cfg_epoch, self.resets) = (welcome.cfg_epoch, parent.node.resets);
         let effects = self.session.accept(welcome, now);
         let mut actions = vec![Action::Attached(attached, older)];
         actions.extend(self.pass_on(effects));
@@ -356,7 +359,7 @@ impl Downlink {
                     self.asked_in = parent.node.standing.and_then(|standing| standing.session);
                     actions.push(Action::Admit(Box::new(Below { hello, hops: 0 })));
                 }
-                Effect::Deferred(uid, paths) => parent.node.defer_status(uid, &paths, parent.clock),
+                Effect::Deferred(uid, nodes) => parent.node.defer_status(uid, &nodes, parent.clock),
                 Effect::Record(events) => parent.node.changes.events.extend(events),
                 Effect::Alarm(why) => parent.node.record(EventKind::Refused, None, why),
                 Effect::Leaves(left) => actions.extend(self.has_left(left, parent)),

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | a Welcome | the clock moves on; a leaf is no longer cut off; a relay is in its next session |
 //! | a Welcome of a converged leaf or relay | it says again that it is converged |
+//! | a Welcome after its clock was set back | its stamps start again at the parent's time |
 //! | Cfg | it is taken all at once; the node says which declarations and installation it has |
 //! | an order, a recall, a look | it goes to the node's router |
 //! | an answer about a node below | it goes to whoever has asked |
@@ -167,7 +168,13 @@ impl Node {
     }
 
     fn attached(&mut self, by: &Uplink, welcome: &Welcome, clock: &mut dyn Clock) -> Action {
+        let is_rewound = by.member().is_none() && clock.rewind(welcome.hybrid_ms);
         clock.advance_to(welcome.hybrid_ms);
+        if is_rewound {
+            let (touched, has_dropped) = self.fleet.rewind(&clock.stamp());
+            self.said(touched);
+            self.resets += u64::from(has_dropped);
+        }
         self.fleet.set_epoch(welcome.cfg_epoch);
         if by.member().is_none() {
             self.fleet.set_cut_off(None);

@@ -24,6 +24,7 @@
 //! | Attached | silence, no acknowledgements, or a frame out of place | Detached | Close |
 //! | Attached | Dispatch, Cancel, Look, or an answer to give | Attached | see [`super::orders`] |
 //! | Attached | Admitted, `arrives`, `leaves` of a relay | Attached | see [`super::below`] |
+//! | Attached | `clock_went_back` | Detached | Close |
 //! | any | `disconnected` | Detached | |
 
 mod beat;
@@ -385,6 +386,13 @@ impl Child {
     /// counts on, here as with the parent.
     pub fn withdraw(&mut self, uid: Uid) {
         self.outbox.withdraw(uid);
+    }
+
+    /// The machine's clock was set back. Only a Welcome says how far the stamps may follow it, so
+    /// the session ends.
+    pub fn clock_went_back(&mut self) -> Vec<Effect> {
+        self.offered_ms = 0;
+        self.close("this machine's clock was set back".to_owned())
     }
 
     fn close(&mut self, why: String) -> Vec<Effect> {

@@ -55,7 +55,6 @@ use crate::{
         event::Event,
         id::{Name, Revision, SessionEpoch, Uid},
         object::Object,
-        path::Path,
         time::Millis,
     },
     plan::{
@@ -78,8 +77,8 @@ pub enum Effect {
     Greeted(Hello),
     /// Merge observations of an object.
     Merge(Uid, Vec<Sighting>),
-    /// Reports of these paths were dropped, as their time is too far ahead. They come again later.
-    Deferred(Uid, Vec<Path>),
+    /// Reports of these nodes were dropped, as their time is too far ahead. They come again later.
+    Deferred(Uid, Vec<Name>),
     /// Keep events.
     Record(Vec<Event>),
     /// Something was refused that should not have been sent.

@@ -103,6 +103,10 @@ impl Downlink {
             // A child learns the epoch only when it attaches.
             return vec![Action::Close("the cluster was restored".to_owned())];
         }
+        if self.resets != own.resets {
+            // In its next session, the child reports everything again.
+            return vec![Action::Close("the relay's clock was set back".to_owned())];
+        }
         self.told.values().map(|below| Action::Readmit(Box::new(below.clone()), session)).collect()
     }
 

@@ -51,7 +51,10 @@ impl Session {
                         self.ahead_ms = self.ahead_ms.max(Some(observed.stamp.ms));
                         refusals.add(why);
                         let verdict = self.judge_author(&hello, uid, (&path, &observed), authority);
-                        deferred.extend(matches!(verdict, Verdict::Accepted).then_some(path));
+                        let writer = observed.stamp.writer;
+                        if matches!(verdict, Verdict::Accepted) && !deferred.contains(&writer) {
+                            deferred.push(writer);
+                        }
                     }
                     Verdict::Refused(why) => refusals.add(why),
                 }
