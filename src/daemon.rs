@@ -7,6 +7,7 @@ pub(crate) mod boot;
 mod identity;
 pub(crate) mod init;
 pub(crate) mod local;
+pub(crate) mod peers;
 mod permissions;
 mod quorum;
 pub(crate) mod reaper;

@@ -10,7 +10,7 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 pub use kraken_engine::{
-    model::quorum::{Consistency, Leadership, Standing, Standings},
+    model::quorum::{Consistency, Exclusion, Leadership, Standing, Standings},
     store::Commit,
 };
 use kraken_engine::{
@@ -59,6 +59,11 @@ pub trait Quorum: Send + Sync + 'static {
 
     /// How the quorum is.
     fn status(&self) -> QuorumStatus;
+
+    /// Why this member has no leader, if other members have said so.
+    fn exclusion(&self) -> Option<Exclusion> {
+        None
+    }
 
     /// How the members stand to their leader, as that says, whichever member is asked; `None`: no
     /// leader tells it.

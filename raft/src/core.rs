@@ -13,6 +13,7 @@ mod error;
 pub(crate) mod genesis;
 mod lead;
 mod limit;
+mod presence;
 mod propose;
 mod read;
 mod restore;
@@ -22,14 +23,14 @@ mod tend;
 mod write;
 
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, OnceLock, PoisonError, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
 use kraken_engine::model::{
     command::{Command, Proposal},
     id::{ClusterId, MemberId},
-    quorum::Leadership,
+    quorum::{Exclusion, Leadership},
     time::{Millis, whole_ms},
 };
 use kraken_tls::{Port, Protocol};
@@ -87,6 +88,9 @@ pub(crate) struct Core {
     pub(crate) shared: Arc<Shared>,
     node: OnceLock<Arc<Node>>,
     becoming: tokio::sync::Mutex<()>,
+    /// The addresses of the joins that are in progress or wait for their turn.
+    joins: Mutex<Vec<Weak<[String]>>>,
+    exclusion: Mutex<Option<Exclusion>>,
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
     proposals: Limit,
     /// For what other members pass on.
@@ -205,6 +209,8 @@ impl Core {
             shared,
             node: OnceLock::new(),
             becoming: tokio::sync::Mutex::default(),
+            joins: Mutex::default(),
+            exclusion: Mutex::default(),
             leadership: Arc::default(),
             proposals: Limit::new(PROPOSALS_MAX, PROPOSALS_KIB_MAX),
             forwarded: Limit::new(FORWARDED_MAX, FORWARDED_KIB_MAX),
@@ -244,9 +250,8 @@ impl Core {
         become_member.map_err(|error| StartError::Membership(Box::new(error)))
     }
 
-    /// Goes on as a member. Who is alone has nobody to wait for; who is to be found elsewhere than
-    /// the others were told says so.
-    async fn resume(self: &Arc<Self>) -> Result<(), StartError> {
+    /// Goes on as a member. Who is alone has nobody to wait for.
+    async fn resume(&self) -> Result<(), StartError> {
         let Some(node) = self.node() else { return Ok(()) };
         let consensus =
             |error: openraft::errors::Fatal<Types>| StartError::Consensus(error.to_string());
@@ -256,10 +261,6 @@ impl Core {
         let membership = membership.await.map_err(consensus)?;
         if membership.voter_ids().eq([node.member]) {
             node.raft.trigger().elect(false).await.map_err(consensus)?;
-        }
-        if membership.get_node(&node.member).is_some_and(|told| *told != self.peer) {
-            let (core, ended) = (Arc::clone(self), self.ended.clone());
-            tokio::spawn(async move { ended.run_until_cancelled(core.describe()).await });
         }
         Ok(())
     }

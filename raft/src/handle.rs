@@ -231,6 +231,11 @@ impl Handle {
         self.inner.core.status()
     }
 
+    /// Why this member has no leader, if other members have said so.
+    pub fn exclusion(&self) -> Option<kraken_engine::model::quorum::Exclusion> {
+        self.inner.core.exclusion()
+    }
+
     /// How the members stand, as their leader says, whichever member this is; `None`: no leader is
     /// known, it does not answer, or it is of a release that does not tell.
     pub async fn standings(&self) -> Option<Standings> {

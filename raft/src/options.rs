@@ -15,8 +15,10 @@ pub struct Options {
     /// Where members are listened to; port 0 takes any that is free.
     pub listen: SocketAddr,
     /// The address at which other members find this one, as `host:port`; the bound one by default.
-    /// It is written into the membership and stays the same as long as the member is one.
+    /// It may differ from one start to the next.
     pub advertise: Option<String>,
+    /// Where other members may be, besides the addresses in the membership.
+    pub peers: Vec<String>,
     /// The member's name, unique among the members.
     pub name: Name,
     /// What to do when the data folder is empty.
@@ -46,6 +48,7 @@ impl Options {
             data: data.into(),
             listen,
             advertise: None,
+            peers: Vec::new(),
             name,
             bootstrap: Bootstrap::Wait,
             http: String::new(),

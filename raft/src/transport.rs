@@ -2,6 +2,7 @@
 
 mod coalesce;
 mod link;
+mod moves;
 mod network;
 mod server;
 #[cfg(test)]

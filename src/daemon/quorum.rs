@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kraken_actors::{
     quorum::{
-        Commit, Consistency, Leadership, Member, Quorum, QuorumError, QuorumStatus, Records,
-        Standings,
+        Commit, Consistency, Exclusion, Leadership, Member, Quorum, QuorumError, QuorumStatus,
+        Records, Standings,
     },
     registrar::begin_anew,
 };
@@ -66,6 +66,16 @@ impl RaftQuorum {
              start it and try again",
             self.name
         ))
+    }
+
+    /// Names the cause where the quorum is unavailable only to this member.
+    fn explain(&self, error: QuorumError) -> QuorumError {
+        match (error, self.raft.exclusion()) {
+            (QuorumError::Unavailable(_), Some(it)) => {
+                QuorumError::Unavailable(it.cause(self.name.as_str()))
+            }
+            (error, _) => error,
+        }
     }
 
     /// Whether it belongs to a cluster.
@@ -201,7 +211,9 @@ fn member(theirs: kraken_raft::Member) -> Option<Member> {
 
 impl Quorum for RaftQuorum {
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>> {
-        Box::pin(async move { self.raft.propose(proposal).await.map_err(propose_error) })
+        Box::pin(async move {
+            self.raft.propose(proposal).await.map_err(|it| self.explain(propose_error(it)))
+        })
     }
 
     fn with_store<'a>(
@@ -209,7 +221,9 @@ impl Quorum for RaftQuorum {
         asked: Consistency,
         read: Box<dyn FnOnce(&Store) + Send + 'a>,
     ) -> BoxFuture<'a, Result<(), QuorumError>> {
-        Box::pin(async move { self.raft.read_with(asked, read).await.map_err(read_error) })
+        Box::pin(async move {
+            self.raft.read_with(asked, read).await.map_err(|it| self.explain(read_error(it)))
+        })
     }
 
     fn history(&self, after: Revision) -> BoxFuture<'_, Result<Box<dyn Records>, QuorumError>> {
@@ -249,6 +263,10 @@ impl Quorum for RaftQuorum {
             last_log: theirs.last_log.unwrap_or_default(),
             members: theirs.members.into_iter().filter_map(member).collect(),
         }
+    }
+
+    fn exclusion(&self) -> Option<Exclusion> {
+        self.raft.exclusion()
     }
 
     fn standings(&self) -> BoxFuture<'_, Option<Standings>> {

@@ -28,7 +28,7 @@ use tokio::{sync::oneshot, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    agent::start_node, backups, boot, identity, quorum::RaftQuorum, reload, traces::Traces,
+    agent::start_node, backups, boot, identity, peers, quorum::RaftQuorum, reload, traces::Traces,
 };
 use crate::{
     config::{Config, Listener, OLD_PORT},
@@ -252,6 +252,8 @@ async fn until_the_end(
     let (refused, refusal) = oneshot::channel();
     let coming = come_to_a_cluster(daemon.config.clone(), quorum, refused);
     let _coming = AbortOnDropHandle::new(task::spawn(coming));
+    let keeping = peers::keep(raft.clone(), daemon.config.node.data.clone());
+    let _keeping = AbortOnDropHandle::new(task::spawn(keeping));
     tokio::select! {
         why = endings.next() => {
             tracing::info!(why, "ending");
@@ -267,6 +269,7 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result
     let data = node.data.join(RAFT_FOLDER);
     let mut options = kraken_raft::Options::new(data, raft.listener.listen, daemon.name.clone());
     options.advertise.clone_from(&raft.listener.advertise);
+    options.peers = peers::known(&daemon.config.cluster.join, &node.data);
     options.limits.snapshot_entries = raft.snapshot_entries;
     options.limits.keep_entries = raft.keep_entries.max(kraken_raft::KEEP_ENTRIES_MIN);
     options.limits.segment_bytes = raft.segment_bytes;
@@ -304,13 +307,15 @@ async fn come_to_a_cluster(
         let come = if cluster.init {
             raft.found().await
         } else {
-            raft.enter(cluster.join.clone(), cluster.learner).await
+            raft.enter(peers::known(&cluster.join, &config.node.data), cluster.learner).await
         };
         if founds && come.as_ref().err().is_none_or(MembershipError::is_transient) {
             tell_systemd(NotifyState::Ready);
         }
         match come {
             Ok(member) => tracing::info!(%member, "this is a member of the cluster now"),
+            // A command has made it a member meanwhile.
+            Err(MembershipError::Member { .. }) => return,
             Err(error) if error.is_transient() => {
                 tracing::warn!(%error, "not a member yet; trying again");
                 sleep(COME_AGAIN_AFTER).await;

@@ -12,7 +12,10 @@ use kraken_identity::{
     verdict::{self, Distrust},
 };
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{self, AlertDescription},
+};
 
 use crate::{
     EnrolError, Peer, Protocol, Stream, Tls, TokenSource,
@@ -20,6 +23,12 @@ use crate::{
     lock, now,
     stream::connect,
 };
+
+/// Whether a connection has failed because the server says that the client's key has ended.
+pub fn is_own_key_revoked(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|it| it.downcast_ref());
+    matches!(cause, Some(rustls::Error::AlertReceived(AlertDescription::CertificateRevoked)))
+}
 
 impl Tls {
     /// Gets a certificate from where it is about to dial, if one is due. An error says that

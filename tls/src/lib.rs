@@ -40,6 +40,7 @@ use self::stream::connections::Connections;
 pub use self::{
     accept::{HANDSHAKES_MAX, Port, WAITING_MAX},
     config::Protocol,
+    dial::is_own_key_revoked,
     enrol::{EnrolError, Responder},
     keyring::{Keyring, write_private},
     local::short_path,

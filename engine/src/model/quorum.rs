@@ -21,6 +21,41 @@ pub enum Consistency {
     Stale,
 }
 
+/// Why a member has no leader, by the word of other members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Exclusion {
+    /// It is no longer a member.
+    Removed,
+    /// The others have a leader, and do not accept its name or address, for this reason.
+    Refused(String),
+    /// The others have a leader, whose messages do not arrive.
+    Unreached,
+}
+
+impl Exclusion {
+    /// The condition of the member with this name.
+    pub fn cause(&self, name: &str) -> String {
+        match self {
+            Self::Removed => format!("{name} was removed from its cluster"),
+            Self::Refused(why) => format!("the quorum works without {name}: {why}"),
+            Self::Unreached => format!("the quorum works, but its leader does not reach {name}"),
+        }
+    }
+
+    /// What to do about it.
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            Self::Removed => {
+                "stop it; or, to make it a member again, run `kraken setup server --rejoin` on its \
+                 machine"
+            }
+            Self::Refused(_) | Self::Unreached => {
+                "check its node.name, raft.listen and raft.advertise, and its firewall"
+            }
+        }
+    }
+}
+
 /// Who leads, as a member sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -4,9 +4,16 @@
 //! A member asks whoever leads, which checks and does it (`lead.rs`). Each step can be repeated, so
 //! that an answer that was lost costs a second try and no more.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
-use kraken_engine::model::id::{ClusterId, MemberId};
+use kraken_engine::model::{
+    id::{ClusterId, MemberId},
+    mutex::lock,
+};
 use kraken_tls::EnrolError;
 use tokio::time::{Instant, timeout_at};
 
@@ -103,7 +110,15 @@ impl Core {
         via: Vec<String>,
         learner: bool,
     ) -> Result<MemberId, MembershipError> {
+        // A join that is in progress tries these addresses too, and may so do the work of this one.
+        let (offered, was_member) = (Arc::<[String]>::from(via.clone()), self.is_member());
+        let joins_before = lock(&self.joins).iter().any(|it| it.strong_count() > 0);
+        lock(&self.joins).push(Arc::downgrade(&offered));
         let _becoming = self.becoming.lock().await;
+        if let Some(node) = self.node().filter(|_| joins_before && !was_member && self.is_member())
+        {
+            return Ok(MemberId::new(node.member));
+        }
         if let Some(Identity {
             member,
             phase: Phase::Joining(_) | Phase::JoiningAsLearner(_),
@@ -132,10 +147,11 @@ impl Core {
     /// Does what is left to do of joining.
     pub(super) async fn be_admitted(
         &self,
-        via: Vec<String>,
+        mut via: Vec<String>,
         learner: bool,
     ) -> Result<(), MembershipError> {
         let node = self.node().ok_or_else(MembershipError::stopped)?;
+        via.extend_from_slice(&self.options.peers);
         let (cluster, member) = (node.cluster, node.member);
         let request = Request::Admit { member, peer: self.peer.clone(), learner };
         match self.ask_strangers(&via, (cluster, member), &request).await? {
@@ -146,21 +162,13 @@ impl Core {
         self.set_identity(&identity)
     }
 
-    /// Tells the others where this member's clients and leaves find it now.
-    pub(super) async fn describe(self: Arc<Self>) {
-        let Some(node) = self.node() else { return };
-        let member = node.member;
-        loop {
-            let told = || Request::Describe { member, peer: self.peer.clone() };
-            match self.change(told).await {
-                Ok(()) => return,
-                Err(error) if error.is_transient() => {}
-                Err(error) => {
-                    tracing::warn!(%error, "cannot send this member's new address to the others");
-                    return;
-                }
-            }
-        }
+    /// These addresses, after those of the other joins that wait meanwhile.
+    fn join_addresses(&self, via: &[String]) -> Vec<String> {
+        let mut joins = lock(&self.joins);
+        joins.retain(|it| it.strong_count() > 0);
+        let waiting = joins.iter().rev().filter_map(Weak::upgrade).flat_map(|it| it.to_vec());
+        let mut seen = BTreeSet::new();
+        waiting.chain(via.iter().cloned()).filter(|it| seen.insert(it.clone())).collect()
     }
 
     /// Asks those at these addresses in turn, and the leader that they name, until one decides.
@@ -174,11 +182,17 @@ impl Core {
         let (mut pauses, mut unknown) = (Pauses::new(), false);
         let mut why = "no address was given".to_owned();
         loop {
-            for address in via {
+            let (addresses, mut foreign) = (self.join_addresses(via), 0);
+            for address in &addresses {
                 match self.options.tls.prepare(address).await {
                     Ok(()) => {}
                     Err(error @ (EnrolError::NoTls | EnrolError::Unavailable(_))) => {
                         why = format!("{address}: {error}");
+                        continue;
+                    }
+                    // The address of a former member may belong to anybody by now.
+                    Err(EnrolError::Distrust(error)) if foreign + 1 < addresses.len() => {
+                        (foreign, why) = (foreign + 1, format!("{address}: {error}"));
                         continue;
                     }
                     Err(error) => return Err(MembershipError::Refused { why: error.to_string() }),

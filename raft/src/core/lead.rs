@@ -160,8 +160,8 @@ impl Node {
         self.commit_change(promote, true, last).await
     }
 
-    /// Where a member's clients and leaves find it may change; where members find it and what it is
-    /// called may not, lest a message reach another one in its name.
+    /// Records the addresses of a member. A message cannot reach another one by mistake, as each
+    /// connection names the id that it is for.
     async fn lead_describe(
         &self,
         metrics: &RaftMetrics<Types>,
@@ -170,14 +170,12 @@ impl Node {
     ) -> Result<Reply, Reply> {
         let stored = &metrics.membership_config;
         let Some(told) = stored.get_node(&member) else {
-            return Err(refused(format!("there is no member {member} any more: it was removed")));
+            given_out(metrics, member)?;
+            return Err(refused(was_removed(member)));
         };
-        if (&told.name, &told.address) != (&peer.name, &peer.address) {
-            return Err(refused(format!(
-                "member {member} is {} at {}; remove it and let it join again with an empty data \
-                 folder to change that",
-                told.name, told.address
-            )));
+        if told.name != peer.name {
+            let name = &told.name;
+            return Err(refused(format!("member {member} is {name}, and cannot be renamed")));
         }
         if *told == peer {
             return Ok(Reply::Done);
@@ -333,6 +331,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Who answered longer ago counts as away.
 pub(super) const ANSWERED_MAX: Duration = Duration::from_secs(2);
+
+/// The refusal by which a member learns of its removal.
+pub(super) fn was_removed(member: u64) -> String {
+    format!("there is no member {member} any more: it was removed")
+}
 
 fn refused(why: impl Into<String>) -> Reply {
     Reply::Refused(why.into())

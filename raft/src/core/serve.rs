@@ -72,6 +72,11 @@ impl Service for Core {
             let why = "members cannot enrol here yet; after a restore, see kraken ca recover";
             return Reply::Unavailable(why.to_owned());
         }
+        if let Request::Describe { member, peer } = &request
+            && let Err(reply) = Box::pin(node.follow_move(from, *member, peer)).await
+        {
+            return reply;
+        }
         // In boxes, so that the future of each forwarded proposal is not as large as the largest.
         match request {
             Request::Propose(data) if data.bytes().len() > PROPOSAL_BYTES_MAX => {

@@ -55,6 +55,9 @@ impl Core {
         let (core, tended) = (Arc::clone(self), Arc::clone(node));
         let ended = self.ended.clone();
         tokio::spawn(async move { ended.run_until_cancelled(core.tend_notes(&tended)).await });
+        let (core, tended) = (Arc::clone(self), Arc::clone(node));
+        let ended = self.ended.clone();
+        tokio::spawn(async move { ended.run_until_cancelled(core.tend_presence(&tended)).await });
     }
 
     async fn tend_leadership(&self, node: &Node) {
@@ -134,6 +137,7 @@ impl Core {
             let members: BTreeSet<u64> =
                 metrics.membership_config.nodes().map(|(id, _)| *id).collect();
             node.links.retain(|member| members.contains(&member));
+            node.links.moves.retain(|member| node.address(member));
             if metrics.state == ServerState::Leader {
                 node.finish_change(&metrics).await;
                 node.raise_level(&metrics, self.options.level_hold.as_deref()).await;

@@ -26,7 +26,10 @@ use tokio_util::{
     task::AbortOnDropHandle,
 };
 
-use super::wire::{self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, codec};
+use super::{
+    moves::Moves,
+    wire::{self, Channel, FRAME_BYTES_MAX, Greeting, HELLO_BYTES_MAX, Hello, codec},
+};
 use crate::codec::{decode, encode};
 
 /// Requests that may be under way on one link.
@@ -113,6 +116,7 @@ pub(crate) struct Link {
     address: String,
     hello: Hello,
     tls: Tls,
+    moves: Arc<Moves>,
     state: tokio::sync::Mutex<State>,
 }
 
@@ -131,7 +135,13 @@ struct State {
 impl Link {
     /// A link that is not connected yet.
     pub(crate) fn new(address: String, hello: Hello, tls: Tls) -> Self {
-        Self { address, hello, tls, state: tokio::sync::Mutex::default() }
+        Self { address, hello, tls, moves: Arc::default(), state: tokio::sync::Mutex::default() }
+    }
+
+    /// The same link, which follows its member to a new address.
+    pub(super) fn following(mut self, moves: &Arc<Moves>) -> Self {
+        self.moves = Arc::clone(moves);
+        self
     }
 
     /// The address that it connects to.
@@ -195,7 +205,8 @@ impl Link {
 
     async fn connect(&self, state: &mut State) -> Result<Arc<Connection>, LinkError> {
         let connecting = state.connecting.get_or_insert_with(|| {
-            let greet = greet(self.address.clone(), self.hello.clone(), self.tls.clone());
+            let address = self.moves.resolve(self.hello.to, &self.address);
+            let greet = greet(address, self.hello.clone(), self.tls.clone());
             AbortOnDropHandle::new(tokio::spawn(async { timeout(CONNECT_TIMEOUT, greet).await? }))
         });
         let (greeted, address) = (connecting.await, self.address.clone());

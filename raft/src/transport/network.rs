@@ -29,6 +29,7 @@ use openraft::{
 use super::{
     coalesce::coalesce,
     link::{Link, LinkError},
+    moves::Moves,
     wire::{Appended, Channel, Hello, Reply, Request, VERSION},
 };
 use crate::{
@@ -54,11 +55,12 @@ pub(crate) struct Links {
     cluster: u64,
     member: u64,
     links: Mutex<BTreeMap<(u64, Channel), Arc<Link>>>,
+    pub(crate) moves: Arc<Moves>,
 }
 
 impl Links {
     pub(crate) fn new(cluster: u64, member: u64, tls: Tls) -> Self {
-        Self { tls, cluster, member, links: Mutex::default() }
+        Self { tls, cluster, member, links: Mutex::default(), moves: Arc::default() }
     }
 
     /// The link to a member for a purpose; the same one as long as its address is the same.
@@ -69,11 +71,20 @@ impl Links {
         {
             return Arc::clone(link);
         }
-        let (cluster, from) = (self.cluster, self.member);
-        let hello = Hello { version: VERSION, cluster, from, to: member, channel };
-        let link = Arc::new(Link::new(address.to_owned(), hello, self.tls.clone()));
+        let link = Arc::new(self.link(member, address, channel).following(&self.moves));
         links.insert((member, channel), Arc::clone(&link));
         link
+    }
+
+    fn link(&self, member: u64, address: &str, channel: Channel) -> Link {
+        let (cluster, from) = (self.cluster, self.member);
+        let hello = Hello { version: VERSION, cluster, from, to: member, channel };
+        Link::new(address.to_owned(), hello, self.tls.clone())
+    }
+
+    /// Whether this very member answers at an address.
+    pub(crate) async fn finds(&self, member: u64, address: &str) -> bool {
+        self.link(member, address, Channel::Vote).connection().await.is_ok()
     }
 
     /// Forgets members that are no longer any.

@@ -82,14 +82,20 @@ impl Args {
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         match self.verb {
             Verb::Status { output } => {
+                let is_for_people = matches!(output.output, Format::Table | Format::Wide);
                 let mut quorum = client.cluster().await?;
+                let is_down = is_for_people && quorum.cluster.is_some() && !serves(client).await;
+                if is_down {
+                    // The member may have heard from the others meanwhile.
+                    quorum = client.cluster().await.unwrap_or(quorum);
+                }
                 quorum.members.sort_by(|one, other| one.name.cmp(&other.name));
                 console.print(render(&quorum, output.output, console.look())?)?;
-                let is_for_people = matches!(output.output, Format::Table | Format::Wide);
-                for it in quorum.concerns.iter().filter(|_| is_for_people) {
+                for it in quorum.concerns.iter().chain(&quorum.exclusion).filter(|_| is_for_people)
+                {
                     console.note(format!("warning: {}\n  {}", printable(&it.message), it.fix));
                 }
-                if is_for_people && quorum.cluster.is_some() && !serves(client).await {
+                if is_down && quorum.exclusion.is_none() {
                     console.note(NO_QUORUM);
                 }
                 Ok(())
@@ -129,7 +135,7 @@ const NO_QUORUM: &str =
 
 /// Whether the quorum serves now. What a member says of it does not tell that: it names the leader
 /// that it knew last until there is another one.
-async fn serves(client: &Client) -> bool {
+pub(super) async fn serves(client: &Client) -> bool {
     let once = Settings { timeout: SERVES_WITHIN, patience: Duration::ZERO, ..Settings::default() };
     match client.like(&client.servers(), once) {
         Ok(client) => client.raw_get("/v1/nodes?limit=1&view=cfg").await.is_ok(),

@@ -75,7 +75,7 @@ async fn an_agent_leaves_a_removed_member_but_not_a_cluster_without_a_quorum() -
     shell.fails(recover, "has a working quorum").await?;
     cluster.start_node("m1")?;
     shell.soon(&format!("kraken --server {} cluster status", cluster.url("m1")?), "m1").await?;
-    shell.fails("kraken doctor -c m1/kraken.toml", "on this machine, has no quorum").await?;
+    shell.soon("! kraken doctor -c m1/kraken.toml", "m1 was removed from its cluster").await?;
     cluster.start_node("n1")?;
     arrives(&shell, "moved").await?;
     assert!(cluster.job("n1")?.errors().contains("it has no quorum; moving to"));

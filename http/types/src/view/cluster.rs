@@ -45,6 +45,9 @@ pub struct ClusterView {
     /// What needs attention on the answering member, such as backups that fail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub concerns: Vec<Concern>,
+    /// Why the answering member has no leader, if other members have said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclusion: Option<Concern>,
 }
 
 /// A fault of a member that does not affect the quorum.

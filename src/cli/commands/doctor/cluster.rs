@@ -20,6 +20,10 @@ pub(super) async fn check(client: &Client, local: Option<&Installation>) -> Vec<
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
     let is_ready = client.ready().await.is_ok();
     let mut findings = rules::quorum(&cluster, is_ready);
+    if cluster.exclusion.is_some() {
+        // Its list of members is outdated.
+        return findings;
+    }
     let direct = local.and_then(Installation::client).unwrap_or_else(|| client.clone());
     // The loopback address of a member on another machine would mean this machine.
     let is_near = local.is_some() || client.servers().iter().all(|url| is_local(url));
@@ -45,7 +49,8 @@ pub(super) async fn check_local_quorum(socket: &Client) -> Option<Finding> {
     let cluster = socket.cluster().await.ok()?;
     let message = format!("{}, the member on this machine, has no quorum", cluster.node);
     let fix = "start the members of its cluster that are down, and check the network to them";
-    cluster.leader.is_none().then(|| Level::Failed.of("cluster", message, fix))
+    rules::exclusion(&cluster)
+        .or_else(|| cluster.leader.is_none().then(|| Level::Failed.of("cluster", message, fix)))
 }
 
 fn is_local(url: &str) -> bool {

@@ -17,7 +17,7 @@ use crate::{
     cli::commands::setup::role::Role,
     config::Config,
     daemon::{self, local::AgentStatus},
-    terminal::age,
+    terminal::{age, printable::printable},
 };
 
 const MIB: u64 = 1 << 20;
@@ -102,7 +102,10 @@ pub(super) fn free_port(key: &str, listen: SocketAddr, error: Option<ErrorKind>)
         Some(error) => Failed.of(
             "port",
             format!("cannot listen on {listen} ({key}): {error}"),
-            format!("set {key} to an address that `ip address` lists, and a port above 1023"),
+            format!(
+                "set {key} to an address that `ip address` lists, and a port above 1023; if the \
+                 machine has moved, also correct each `advertise`"
+            ),
         ),
     }
 }
@@ -279,11 +282,19 @@ pub(super) fn version(name: &str, version: Result<String, String>) -> Finding {
     }
 }
 
+pub(super) fn exclusion(cluster: &ClusterView) -> Option<Finding> {
+    let it = cluster.exclusion.as_ref()?;
+    Some(Failed.of("cluster", printable(&it.message).to_string(), &it.fix))
+}
+
 pub(super) fn quorum(cluster: &ClusterView, is_ready: bool) -> Vec<Finding> {
     if cluster.cluster.is_none() {
-        let fix = "repeat the `kraken setup server` command; after a loss of data, see \"Recover \
-                   an installed cluster\" in the manual";
+        let fix = "to join one, give a token to `kraken setup server --join HOST`; after a loss of \
+                   data, see \"Recover an installed cluster\" in the manual";
         return vec![Failed.of("cluster", format!("{} is in no cluster", cluster.node), fix)];
+    }
+    if let Some(finding) = exclusion(cluster) {
+        return vec![finding];
     }
     let (node, is_listed) =
         (&cluster.node, cluster.members.iter().any(|it| it.name == cluster.node));

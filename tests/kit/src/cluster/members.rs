@@ -47,6 +47,17 @@ impl TestCluster {
         sync.with_context(|| format!("nothing attaches to {node}"))
     }
 
+    /// Where other members reach a member.
+    pub fn raft(&self, member: &str) -> Result<SocketAddr> {
+        Ok(self.addresses(member)?.raft)
+    }
+
+    /// Chooses other ports for a member, which [`Self::comes_by`] writes into its configuration.
+    pub fn move_member(&mut self, member: &str) -> Result<()> {
+        self.nodes.get_mut(member).context("there is no such member")?.is_at(Addresses::free()?);
+        Ok(())
+    }
+
     /// Takes the data of a member away, which does not run.
     pub fn wipe(&self, member: &str) -> Result<()> {
         ensure!(self.job(member)?.process().is_err(), "{member} runs");

@@ -38,7 +38,10 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
     body["version"] = json!(api.version);
     body["leaderName"] = json!(leader_name);
     body["epoch"] = json!(api.quorum.epoch());
-    if status.cluster.is_some() {
+    if let Some(it) = api.quorum.exclusion() {
+        let (message, fix) = (it.cause(api.node.as_str()), it.remedy().to_owned());
+        body["exclusion"] = json!(Concern { message, fix });
+    } else if status.cluster.is_some() {
         let advice = advise(&conditions, standings.is_some());
         body["mayRestart"] = json!(advice.may_restart);
         body["restartAdvice"] = json!(advice.text);
