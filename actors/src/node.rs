@@ -52,7 +52,7 @@ pub const STOP_WITHIN: Duration = Duration::from_secs(15);
 const CFG_FOLDER: &str = "sync";
 
 /// Where a member keeps what was seen last, below its data folder.
-const DSC_FOLDER: &str = "dsc";
+pub const DSC_FOLDER: &str = "dsc";
 
 /// Where a member keeps images and large sources, below its data folder.
 pub const BLOBS_FOLDER: &str = "blobs";

@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 35] = [
+const TYPED: [(&str, &str); 33] = [
     ("examples/slurm", SLURM),
     ("image exec compute", "examples/slurm/check"),
     ("kraken rollback", SLURM),
@@ -19,7 +19,6 @@ const TYPED: [(&str, &str); 35] = [
     ("--sort port", RACK),
     ("--unknown 1", MACHINES),
     ("apply -f c1.yaml", RACK),
-    ("cluster join 10", MANUAL),
     ("cluster recover", MANUAL),
     ("cluster remove", MANUAL),
     ("console q1", MACHINES),
@@ -43,7 +42,6 @@ const TYPED: [(&str, &str); 35] = [
     ("packaging/build static", "packaging/test"),
     ("pdu=r1a", MACHINES),
     ("security enable", MANUAL),
-    ("server.old", MANUAL),
     ("sed -i -e", MANUAL),
     ("kraken agent pause", MANUAL),
     ("systemctl restart", MANUAL),

@@ -64,7 +64,7 @@ pub(super) async fn for_former_members(
             .await?;
     Ok(Some(format!(
         "To bring {names} back, run this as root there:\n\n{}",
-        command("server", &token, &hosts(cluster, |it| &it.raft, RAFT_PORT))
+        command("server --rejoin", &token, &hosts(cluster, |it| &it.raft, RAFT_PORT))
     )))
 }
 

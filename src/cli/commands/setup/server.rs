@@ -1,5 +1,6 @@
 //! `kraken setup server`: starts a member, which creates a cluster or joins one.
 
+mod rejoin;
 mod restore;
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
 use anyhow::Context as _;
 use kraken_client::{Client, ClusterView, Settings};
 use kraken_engine::model::id::Name;
+use kraken_identity::token::JoinToken;
 use kraken_types::view::security::{RecoveryKey, SecurityView};
 use serde_json::json;
 use tokio::{
@@ -22,7 +24,7 @@ use tokio::{
 use self::restore::Restore;
 use super::{
     NEW_TOKEN, address, configuration, invitation,
-    machine::{self, Machine},
+    machine::{self, Existing, Machine},
     node_name, read_token, refusal,
     role::{Role, STATE_FOLDER, TOKEN_FILE},
 };
@@ -45,13 +47,17 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 ///
 /// Run it again on a member to print the commands for further machines, with new tokens.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("joining").multiple(true))]
 pub(crate) struct Args {
     /// Join the cluster of these members, separated by commas [default: create a cluster]
-    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST", value_delimiter = ',', group = "joining")]
     #[arg(value_parser = address::with_port::<RAFT_PORT>)]
     join: Vec<String>,
+    /// Set this member's data aside, and join its cluster again with a new token
+    #[arg(long, group = "joining", conflicts_with = "dry_run")]
+    rejoin: bool,
     /// The join token; other local users can see it here [default: read it from standard input]
-    #[arg(long, requires = "join")]
+    #[arg(long, requires = "joining")]
     token: Option<String>,
     /// The name of the member [default: the host name]
     #[arg(long)]
@@ -60,10 +66,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "IP", value_parser = address::own)]
     address: Option<IpAddr>,
     /// Give this user the role admin, and print a login command [default: admin]
-    #[arg(long, value_name = "USER", conflicts_with = "join")]
+    #[arg(long, value_name = "USER", conflicts_with_all = ["join", "rejoin"])]
     admin: Option<Name>,
     /// Create the cluster from this backup; the recovery key is read from standard input
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["join", "admin"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["join", "rejoin", "admin"])]
     restore: Option<PathBuf>,
     /// Print the configuration and the unit for a new machine, and change nothing
     #[arg(long)]
@@ -124,15 +130,20 @@ impl Args {
             let config = configuration::server(&name, ip, &self.join);
             return machine::preview(Role::Server, &config, console);
         }
-        let joins = !self.join.is_empty();
+        let joins = self.rejoin || !self.join.is_empty();
         let token = joins.then(|| read_token(self.token.as_deref(), console)).transpose()?;
         let restore = self.restore.as_deref().map(|it| Restore::read(it, console)).transpose()?;
         let machine = Machine::inspect(Role::Server, console)?;
         let existing = machine.existing.as_ref().map(|it| &it.config);
+        let via =
+            if self.rejoin { rejoin::addresses(&machine, &self.join)? } else { self.join.clone() };
         let name = node_name(self.name.clone().or_else(|| existing?.node.name.clone()))?;
         let ip = detect(self.address.or(existing.map(|it| it.raft.listener.listen.ip())))?;
         let config = configuration::server(&name, ip, &[]);
-        machine.check_config(&config)?;
+        // A member may rejoin with a configuration that setup has not written.
+        if !self.rejoin || self.name.is_some() || self.address.is_some() {
+            machine.check_config(&config)?;
+        }
         machine.check_data(CREATING)?;
         match existing {
             None => check_ports(ip)?,
@@ -147,36 +158,10 @@ impl Args {
             return restore.run(&machine, &config, console).await;
         }
         let Some(token) = token else { return self.create(&machine, &config, console).await };
-
-        machine.check_cluster(&token)?;
-        drop(fs::remove_file(creating_file()));
-        machine.install(&config)?;
-        machine.write_token(&token)?;
-        machine.start()?;
-        let client = connect()?;
-        // A member whose configuration has `cluster.join` joins by itself.
-        if local_view(&client, &machine).await?.cluster.is_none()
-            && existing.is_none_or(|it| it.cluster.join.is_empty())
-        {
-            client.cluster_join(&self.join, false).await.map_err(|error| {
-                Failure::from(error)
-                    .within("cannot join")
-                    .hint(format!("check --join, the token, and that port {RAFT_PORT} is open"))
-                    .also_hint(NEW_TOKEN)
-            })?;
+        if self.rejoin {
+            rejoin::prepare(&machine, (&name, &token), &via, console).await?;
         }
-        let cluster = await_vote(&client, &machine).await?;
-        // It is added only now, so that a mistyped address never gets into the file.
-        if machine.existing.as_ref().is_none_or(|it| it.text == config) {
-            let others = cluster.members.iter().filter(|it| Some(it.id) != cluster.member);
-            let others: Vec<String> = others.map(|member| member.raft.clone()).collect();
-            let config = configuration::server(&name, ip, &others);
-            machine.write(&Role::Server.config_file(), config.as_bytes(), 0o644)?;
-        }
-        // The token may still admit another member.
-        drop(fs::remove_file(TOKEN_FILE));
-        let agents = invitation::for_agents(&client, &cluster).await?;
-        console.print(report(&cluster, vec![agents]))
+        join(&machine, (&name, ip), (&token, &via), console).await
     }
 
     /// Creates the cluster unless it exists, and prints the commands for other machines.
@@ -234,11 +219,52 @@ impl Args {
     }
 }
 
+/// Starts the member, makes it join unless it has, and prints the command for agents.
+async fn join(
+    machine: &Machine<'_>,
+    (name, ip): (&Name, IpAddr),
+    (token, via): (&JoinToken, &[String]),
+    console: &Console,
+) -> Result<(), Failure> {
+    machine.check_cluster(token)?;
+    drop(fs::remove_file(creating_file()));
+    machine.install(&configuration::server(name, ip, &[]))?;
+    machine.write_token(token)?;
+    machine.start()?;
+    let client = connect()?;
+    // A member whose configuration has `cluster.join` may join by itself meanwhile.
+    if local_view(&client, machine).await?.cluster.is_none()
+        && let Err(error) = client.cluster_join(via, false).await
+        && local_view(&client, machine).await?.leader.is_none()
+    {
+        return Err(Failure::from(error)
+            .within("cannot join")
+            .hint(format!("check --join, the token, and that port {RAFT_PORT} is open"))
+            .also_hint(NEW_TOKEN));
+    }
+    let cluster = await_vote(&client, machine).await?;
+    // It is set only now, so that a mistyped address never gets into the file.
+    let is_unedited =
+        |it: &Existing| it.text == configuration::server(name, ip, &it.config.cluster.join);
+    if machine.existing.as_ref().is_none_or(is_unedited) {
+        let others = cluster.members.iter().filter(|it| Some(it.id) != cluster.member);
+        let others: Vec<String> = others.map(|member| member.raft.clone()).collect();
+        let config = configuration::server(name, ip, &others);
+        if machine.existing.as_ref().is_none_or(|it| it.text != config) {
+            machine.write(&Role::Server.config_file(), config.as_bytes(), 0o644)?;
+        }
+    }
+    // The token may still admit another member.
+    drop(fs::remove_file(TOKEN_FILE));
+    let agents = invitation::for_agents(&client, &cluster).await?;
+    console.print(report(&cluster, vec![agents]))
+}
+
 fn second_cluster(machine: &Machine<'_>) -> Failure {
     refusal(
         "this machine was set up as a member before, but has no cluster data; creating a cluster \
          here could give you two",
-        "to rejoin its cluster, add --join and a token; to restore a backup, add --restore FILE",
+        "to rejoin its cluster, add --rejoin and a token; to restore a backup, add --restore FILE",
     )
     .also_hint(format!("{}; also delete any copy of that folder beside it", machine.start_over()))
 }
@@ -280,6 +306,9 @@ async fn await_vote(client: &Client, machine: &Machine<'_>) -> Result<ClusterVie
         let votes = cluster.members.iter().any(|it| Some(it.id) == cluster.member && it.voter);
         if votes && client.ready().await.is_ok() {
             return Ok(cluster);
+        }
+        if let Some(it) = cluster.exclusion {
+            return Err(refusal(it.message, it.fix));
         }
         if Instant::now() > deadline {
             let words = format!("{} is not yet a voting member of a working quorum", cluster.node);

@@ -67,7 +67,7 @@ impl Restore {
             for address in running {
                 console.note(format!(
                     "warning: something still listens at {address}; if that is an old member, stop \
-                     it and set its data aside, or its agents get no changes"
+                     it, or its agents get no changes"
                 ));
             }
             return Ok(());
@@ -93,6 +93,9 @@ impl Restore {
             let cause = "cluster.join is set, so this member would join its old cluster";
             return Err(refusal(cause, "delete that line from /etc/kraken/server.toml"));
         }
+        if !restoring_file().exists() {
+            super::rejoin::set_aside_if_stopped(console)?;
+        }
         machine.install(config)?;
         machine.start()?;
         let client = connect()?;
@@ -103,7 +106,7 @@ impl Restore {
         } else if fs::read_to_string(restoring_file()).ok() != Some(self.mark()) {
             return Err(refusal(
                 "this member already belongs to a cluster, so nothing was restored",
-                "to replace that cluster, stop all of its members and set their data aside; see \
+                "to replace that cluster, stop all of its members first; see \
                  \"Recover an installed cluster\" in the manual",
             ));
         }
