@@ -8,10 +8,13 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use kraken_client::Client;
+use kraken_client::{Client, Error};
 use kraken_manifest::folder::Bundle;
 
-use crate::{exit::Failure, terminal::console::Console};
+use crate::{
+    exit::{Exit, Failure},
+    terminal::{console::Console, printable::printable},
+};
 
 /// How many of the latest writes are searched for a commit.
 const WRITES_SEARCHED: usize = 1_000;
@@ -178,10 +181,25 @@ impl Checkout {
         }
     }
 
-    /// Warns if the checkout lacks the commit from which a folder of its repository was last
+    /// Warns if the checkout is stale, for a plan.
+    pub(super) async fn warn_if_stale(&self, client: &Client, console: &Console) {
+        if let Ok(Some(why)) = self.staleness(client).await {
+            console.warning_printer()(&format!("{why}, so run `git pull` first"));
+        }
+    }
+
+    /// Refuses a stale checkout.
+    pub(super) async fn require_current(&self, client: &Client) -> Result<(), Failure> {
+        let Some(why) = self.staleness(client).await? else { return Ok(()) };
+        Err(Failure::new(Exit::Refused, why).hint(
+            "nothing was changed; run `git pull` first, or add --allow-stale to apply it as it is",
+        ))
+    }
+
+    /// Says so if the checkout lacks the commit from which a folder of its repository was last
     /// applied, or one from which a file was applied since.
-    pub(super) async fn warn_if_behind(&self, client: &Client, console: &Console) {
-        let Ok(writes) = client.revisions(WRITES_SEARCHED).await else { return };
+    async fn staleness(&self, client: &Client) -> Result<Option<String>, Error> {
+        let writes = client.revisions(WRITES_SEARCHED).await?;
         let commits =
             writes.items.iter().filter_map(|it| Some((it, Commit::read(it.note.as_ref()?)?)));
         let own = commits.filter(|it| it.1.repository.eq_ignore_ascii_case(&self.head.repository));
@@ -191,16 +209,18 @@ impl Checkout {
             if seen.insert(applied.id.clone())
                 && let Some(lacking) = self.lacks(&applied, marks.ends_with(MODIFIED))
             {
-                return console.warning_printer()(&format!(
+                return Ok(Some(format!(
                     "this checkout does not contain {lacking}, which {} applied in revision {}; \
-                     applying it may undo that change, so run `git pull` first",
-                    write.author, write.revision
-                ));
+                     applying it may undo that change",
+                    printable(&write.author),
+                    write.revision
+                )));
             }
             if !marks.contains(PARTIAL) || seen.len() == COMMITS_CHECKED {
-                return;
+                break;
             }
         }
+        Ok(None)
     }
 
     /// What the checkout lacks of an applied commit, in words.

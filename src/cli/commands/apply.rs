@@ -43,6 +43,9 @@ pub(crate) struct Args {
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
+    /// Apply a git checkout although it lacks a commit that was applied before
+    #[arg(long)]
+    allow_stale: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     plan: bool,
@@ -82,7 +85,11 @@ impl Args {
         how.expect = self.expect;
         how.note.clone_from(&self.note);
         if let Some(checkout) = Checkout::of(&self.file, console) {
-            checkout.warn_if_behind(client, console).await;
+            if self.plan {
+                checkout.warn_if_stale(client, console).await;
+            } else if !self.allow_stale {
+                checkout.require_current(client).await?;
+            }
             how.note = Some(checkout.note(self.note.as_deref()));
         }
         if self.plan {

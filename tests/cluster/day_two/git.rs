@@ -18,7 +18,7 @@ commit 3
 git clone -q --depth 1 "file://$PWD" ../newer-shallow"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apply_records_its_commit_and_warns_only_of_a_checkout_that_lacks_the_last() -> Result<()> {
+async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_last() -> Result<()> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
     let shell = cluster.shell()?;
     shell.run(CHECKOUTS).await?;
@@ -40,8 +40,16 @@ async fn apply_records_its_commit_and_warns_only_of_a_checkout_that_lacks_the_la
     // A single file does not hide the commit, and a remote may have any name.
     shell.run("git -C old remote rename origin upstream").await?;
     shell.run("echo '{kind: profile, name: q}' > old/q.yaml; git -C old add .").await?;
-    shell.run("kraken apply -f old/q.yaml; sed -i s/1/5/ old/p.yaml").await?;
-    shell.says("kraken apply -f old", "run `git pull` first").await?;
+    let last = "kraken history --limit 1 -o json";
+    let before = shell.run(last).await?;
+    for stale in ["old/q.yaml", "old --yes --now", "old --parts", "old-shallow"] {
+        shell.fails(&format!("kraken apply -f {stale}"), "run `git pull` first").await?;
+    }
+    shell.says("kraken apply -f old --plan", "run `git pull` first").await?;
+    assert_eq!(shell.run(last).await?, before);
+    shell.run("kraken apply -f old/q.yaml --allow-stale; sed -i s/1/5/ old/p.yaml").await?;
+    shell.fails("kraken apply -f old", "run `git pull` first").await?;
+    shell.run("kraken apply -f old --allow-stale").await?;
     shell.says("kraken history -o wide --limit 1", "with uncommitted changes").await?;
     shell.says("kraken plan -f old-shallow", "not contain the uncommitted changes").await?;
     shell.run("cp new/p.yaml .; kraken apply -f p.yaml --note plain").await?;
