@@ -264,6 +264,12 @@ impl Handle {
         self.inner.core.fatal.raised().await
     }
 
+    /// Hands over the lead and takes a snapshot, so that the next start has no log to replay.
+    pub async fn prepare_shutdown(&self) {
+        let core = Arc::clone(&self.inner.core);
+        drop(self.inner.spawner.spawn(async move { core.prepare_shutdown().await }).await);
+    }
+
     /// Ends this member; its data folder and address are free afterwards. Other clones answer with
     /// errors from then on.
     pub async fn shutdown(self) {

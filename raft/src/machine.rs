@@ -5,14 +5,12 @@
 //! apply path. Whoever subscribes is told of each entry after the store shows it.
 
 mod check;
+mod growth;
 mod snapshot;
 
 use std::{
     io,
-    sync::{
-        Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::{Duration, Instant},
 };
 
@@ -37,6 +35,7 @@ use tokio::sync::{broadcast, watch};
 pub use self::snapshot::StateError;
 pub(crate) use self::{
     check::{Checks, Note, Notes, Verdict},
+    growth::Growth,
     snapshot::{Image, Incoming, Snapshots},
 };
 use crate::{
@@ -59,30 +58,6 @@ struct Held {
     store: Store,
     applied: Option<LogId>,
     membership: StoredMembership,
-}
-
-/// How much was applied since the last snapshot.
-#[derive(Debug, Default)]
-pub(crate) struct Growth {
-    entries: AtomicU64,
-    bytes: AtomicU64,
-}
-
-impl Growth {
-    /// Entries and bytes of proposals.
-    pub(crate) fn get(&self) -> (u64, u64) {
-        (self.entries.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
-    }
-
-    fn add(&self, bytes: usize) {
-        self.entries.fetch_add(1, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
-    fn reset(&self) {
-        self.entries.store(0, Ordering::Relaxed);
-        self.bytes.store(0, Ordering::Relaxed);
-    }
 }
 
 /// The store as readers and the applier share it.
@@ -242,7 +217,7 @@ impl Shared {
                 Answer(None)
             }
             Payload::Normal(data) => {
-                let proposal = data.proposal();
+                let (proposal, since) = (data.proposal(), Instant::now());
                 let (index, term) = (Revision::new(id.index), Term::new(*id.leader_id));
                 let applied = held.store.apply(index, term, proposal);
                 self.check_level(&held.store)?;
@@ -250,11 +225,11 @@ impl Shared {
                 let enforced = held.store.enforced_changes(&applied.changes);
                 let revision = held.store.revision();
                 drop(held);
-                self.growth.add(data.bytes().len());
                 self.checks.changed(&applied.changes);
                 if matches!(applied.outcome, Outcome::Applied { .. }) {
                     self.tell(revision, &data, (applied.changes, enforced), applied.declared);
                 }
+                self.growth.add(data.bytes().len(), since.elapsed());
                 Answer(Some(applied.outcome))
             }
         };
@@ -484,6 +459,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 tracing::warn!(%error, "the history is not durable up to this snapshot");
             }
             let snapshot = snapshots.save(&meta, &store)?;
+            shared.growth.note_build(background::processor_time());
             io::Result::Ok(Snapshot { meta, snapshot })
         };
         background::run("snapshot", build).await?

@@ -156,6 +156,7 @@ async fn serve(daemon: &Daemon, plugins: Plugins) -> Result<(), Failure> {
         // Whatever became of it, it serves nobody any more.
         drop(boot.await);
         node.stop().await;
+        raft.prepare_shutdown().await;
         raft.shutdown().await;
         traces.stop().await;
     };

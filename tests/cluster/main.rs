@@ -53,6 +53,7 @@ mod reaction;
 mod relays;
 mod releases;
 mod reload;
+mod restarts;
 mod rollout;
 mod security;
 mod site;

@@ -28,6 +28,12 @@ use crate::{fatal::FatalError, options::Limits, types::Types};
 /// Between looks at the lease and at the size of the log.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// A snapshot is due when the entries since the last one took so long to apply: a small entry can
+/// mean work for every node, and a restart would repeat it.
+const REPLAY_MAX: Duration = Duration::from_secs(3);
+/// How long a shutdown waits for its snapshot. An upgrade's trial gives a process 20 s to exit.
+const LAST_SNAPSHOT_WITHIN: Duration = Duration::from_secs(10);
+
 /// How long nothing may be heard of a leader, or by it, that is told as one.
 const SILENT_MAX: Duration = Duration::from_secs(3);
 
@@ -145,11 +151,34 @@ impl Core {
         }
     }
 
+    /// Hands over the lead, and takes a snapshot of all that is applied.
+    pub(crate) async fn prepare_shutdown(&self) {
+        let Some(node) = self.node() else { return };
+        node.resign(self.options.timers.request / 10).await;
+        let applied = self.shared.applied();
+        let is_saved = |metrics: &RaftMetrics<Types>| metrics.snapshot >= applied;
+        node.snapshots.hurry();
+        let save = async {
+            // A request is ignored while an earlier snapshot is being built.
+            while !is_saved(&node.metrics())
+                && node.snapshots.room()
+                && node.raft.trigger().snapshot().await.is_ok()
+            {
+                node.until(Instant::now() + LOOK_EVERY, is_saved).await;
+            }
+        };
+        drop(timeout(LAST_SNAPSHOT_WITHIN, save).await);
+        if !is_saved(&node.metrics()) {
+            tracing::warn!("no snapshot was taken at shutdown; the next start replays the log");
+        }
+    }
+
     fn is_snapshot_due(&self, node: &Node) -> bool {
         let limits = &self.options.limits;
         let (entries, bytes) = self.shared.growth.get();
         let last = || node.snapshots.current().map_or(0, |(_, image)| image.bytes);
-        if bytes >= limits.snapshot_bytes && bytes >= last() {
+        if bytes >= limits.snapshot_bytes && bytes >= last() || self.shared.growth.took(REPLAY_MAX)
+        {
             return true;
         }
         let objects = || self.shared.with(|store| store.size() as u64).unwrap_or(0);

@@ -80,6 +80,8 @@ pub(crate) struct Snapshots {
     building: Mutex<()>,
     received: AtomicU64,
     is_closed: AtomicBool,
+    /// Whether they are built without rests.
+    is_urgent: AtomicBool,
 }
 
 impl Snapshots {
@@ -103,6 +105,7 @@ impl Snapshots {
             building: Mutex::default(),
             received: AtomicU64::default(),
             is_closed: AtomicBool::default(),
+            is_urgent: AtomicBool::default(),
         };
         let Some(path) = newest else { return Ok((snapshots, None)) };
         let io_error = |source| StateError::Io { what: "read", path: path.clone(), source };
@@ -140,6 +143,11 @@ impl Snapshots {
         let needed = self.current().map_or(0, |(_, image)| image.bytes * 2) + RESERVE_BYTES;
         rustix::fs::statvfs(&self.folder)
             .map_or(true, |room| room.f_bavail.saturating_mul(room.f_frsize) > needed)
+    }
+
+    /// Builds without rests from now on.
+    pub(crate) fn hurry(&self) {
+        self.is_urgent.store(true, Ordering::Relaxed);
     }
 
     /// Gives up a snapshot that is being built, and waits until nothing touches the folder any
@@ -332,7 +340,9 @@ impl Write for Summed<'_> {
         self.of.disk.write(self.file, bytes, self.end)?;
         self.crc.update(bytes);
         self.end += bytes.len() as u64;
-        self.turns.rest();
+        if !self.of.is_urgent.load(Ordering::Relaxed) {
+            self.turns.rest();
+        }
         Ok(bytes.len())
     }
 
