@@ -1,11 +1,18 @@
-//! Backups: all Cfg in one file, from which another quorum can be begun.
+//! Backups: all Cfg and its blobs in one file, from which another quorum can be begun.
 //!
 //! `magic | version u32 | blocks | end`, numbers little-endian. A block is `length u32 | crc32 |
 //! bytes`; the first is the header, the others are the store, both as named MessagePack. The end is
 //! a length of 0 and the crc32 of all before it, so that a file that was cut off is known for one.
 //! Nothing of a block is looked at before its sum is right, and a fault is told with its offset.
+//!
+//! In version 2, the store is followed by the list of blobs, as MessagePack, and their contents.
+//! A backup without blobs has version 1, which earlier releases can read.
 
-use std::io::{self, Read, Write};
+use std::{
+    fmt::Debug,
+    fs::File,
+    io::{self, Read, Write},
+};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kraken_engine::{
@@ -16,14 +23,36 @@ use kraken_engine::{
     },
     store::Store,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const MAGIC: &[u8; 8] = b"KRAKNBAK";
-const VERSION: u32 = 1;
+const VERSION_WITHOUT_BLOBS: u32 = 1;
+const VERSION: u32 = 2;
+/// Largest Cfg that is read from a backup, in bytes.
+pub const BACKUP_BYTES_MAX: u64 = 8 << 30;
 /// Bytes of a block; the last one of a file is shorter.
 const BLOCK_BYTES: usize = 256 << 10;
 /// Largest block that is read, in bytes.
 const BLOCK_BYTES_MAX: usize = 16 << 20;
+
+/// A file that Cfg names by its digest: a part of an image, or a large source.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupBlob {
+    /// Its SHA-256.
+    pub digest: String,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// Where a member keeps blobs. All methods may block.
+pub trait BlobStore: Debug + Send + Sync {
+    /// The blobs that a store needs and this member has, and the number of those that it lacks.
+    fn needed(&self, store: &Store) -> (Vec<BackupBlob>, u64);
+    /// Opens one of them.
+    fn open(&self, blob: &BackupBlob) -> io::Result<File>;
+    /// Stores a blob of a backup. It need not read all of the content.
+    fn restore(&self, blob: &BackupBlob, content: &mut dyn Read) -> io::Result<()>;
+}
 
 /// A backup cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +82,14 @@ pub enum BackupError {
     Torn {
         /// Where it ends.
         offset: u64,
+    },
+    /// A blob of it cannot be stored.
+    #[error("the blob {digest} of the backup cannot be stored: {why}")]
+    Blob {
+        /// Its SHA-256.
+        digest: String,
+        /// Why not.
+        why: String,
     },
     /// Bytes are not what was written.
     #[error("the backup is damaged at byte {offset}: {why}; use another copy")]
@@ -85,6 +122,17 @@ pub struct BackupHeader {
     /// The Raft addresses of the voters. Earlier releases did not record them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<String>,
+    /// How many blobs it holds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub blobs: u64,
+    /// How many more its Cfg needs, which the member lacked.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub missing_blobs: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A backup that was read to its end.
@@ -103,27 +151,37 @@ pub struct Verified {
 
 /// Reads a backup to its end, all of Cfg included: what passes can be restored by this release.
 pub fn verify(mut backup: impl Read) -> Result<Verified, BackupError> {
-    let (header, store, bytes) = read(&mut backup)?;
+    let (header, store, bytes) = read(&mut backup, None)?;
     let members = store.security().anchors.pins.values().filter(|it| it.1 == Class::Member);
     Ok(Verified { header, bytes, members: members.map(|it| it.0.clone()).collect() })
 }
 
-/// Writes a backup in pieces to whoever takes them.
+/// Writes a backup in pieces to whoever takes them. `blobs` are as many as the header says.
 pub(crate) fn write(
     header: &BackupHeader,
     store: &Store,
+    blobs: Option<(&dyn BlobStore, &[BackupBlob])>,
     take: impl FnMut(Bytes) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut blocks = Blocks { take, block: BytesMut::new(), sum: crc32fast::Hasher::new() };
     let mut head = BytesMut::new();
     head.put_slice(MAGIC);
-    head.put_u32_le(VERSION);
+    let blobs = blobs.filter(|(_, list)| !list.is_empty());
+    head.put_u32_le(if blobs.is_some() { VERSION } else { VERSION_WITHOUT_BLOBS });
     blocks.pass(head.freeze())?;
     let header = rmp_serde::to_vec_named(header).map_err(io::Error::other)?;
     blocks.write_all(&header)?;
     blocks.end_block()?;
     let mut serializer = rmp_serde::Serializer::new(&mut blocks).with_struct_map();
     store.serialize(&mut serializer).map_err(io::Error::other)?;
+    if let Some((from, list)) = blobs {
+        rmp_serde::encode::write_named(&mut blocks, list).map_err(io::Error::other)?;
+        for blob in list {
+            if io::copy(&mut from.open(blob)?.take(blob.bytes), &mut blocks)? < blob.bytes {
+                return Err(io::Error::other(format!("the blob {} is truncated", blob.digest)));
+            }
+        }
+    }
     blocks.end_block()?;
     blocks.end()
 }
@@ -176,8 +234,12 @@ impl<F: FnMut(Bytes) -> io::Result<()>> Write for Blocks<F> {
     }
 }
 
-/// Reads a backup: what it says of itself, the store, and its size in bytes.
-pub(crate) fn read(backup: &mut dyn Read) -> Result<(BackupHeader, Store, u64), BackupError> {
+/// Reads a backup: what it says of itself, the store, and its size in bytes. Its blobs go `into`
+/// a blob store, or are only checked.
+pub(crate) fn read(
+    backup: &mut dyn Read,
+    into: Option<&dyn BlobStore>,
+) -> Result<(BackupHeader, Store, u64), BackupError> {
     let mut source = Source { inner: backup, offset: 0, sum: crc32fast::Hasher::new() };
     let mut head = [0; 12];
     let (magic, version) = match source.fill(&mut head) {
@@ -189,23 +251,22 @@ pub(crate) fn read(backup: &mut dyn Read) -> Result<(BackupHeader, Store, u64), 
         return Err(BackupError::Stranger);
     }
     let version = number(version);
-    if version != VERSION {
+    if ![VERSION_WITHOUT_BLOBS, VERSION].contains(&version) {
         return Err(BackupError::Version { found: version });
     }
+    source.sum.update(&head);
     let offset = source.offset;
     let damaged = |why: String| BackupError::Damaged { offset, why };
     let first = source.block()?.ok_or_else(|| damaged("it has no header".to_owned()))?;
     let header = rmp_serde::from_slice(&first).map_err(|error| damaged(error.to_string()))?;
     let mut body = Body { source, block: Bytes::new(), ended: false, failed: None };
-    let store = rmp_serde::from_read(&mut body);
-    if let Some(error) = body.failed.take() {
-        return Err(error);
+    let store = body.decode()?;
+    let blobs: Vec<BackupBlob> = if version == VERSION { body.decode()? } else { Vec::new() };
+    for blob in &blobs {
+        body.read_blob(blob, into)?;
     }
-    let offset = body.source.offset;
-    let damaged = |why: String| BackupError::Damaged { offset, why };
-    let store = store.map_err(|error| damaged(error.to_string()))?;
     if !body.is_over()? {
-        return Err(damaged("data follows its end".to_owned()));
+        return Err(body.damaged("data follows its end".to_owned()));
     }
     Ok((header, store, body.source.offset))
 }
@@ -231,10 +292,6 @@ impl<R: Read> Source<R> {
     fn block(&mut self) -> Result<Option<Bytes>, BackupError> {
         let offset = self.offset;
         let damaged = |why: &str| BackupError::Damaged { offset, why: why.to_owned() };
-        if offset == (MAGIC.len() + 4) as u64 {
-            self.sum.update(MAGIC);
-            self.sum.update(&VERSION.to_le_bytes());
-        }
         let mut head = [0; 8];
         self.fill(&mut head)?;
         let (length, sum) = head.split_at(4);
@@ -274,6 +331,37 @@ struct Body<R> {
 }
 
 impl<R: Read> Body<R> {
+    fn damaged(&self, why: String) -> BackupError {
+        BackupError::Damaged { offset: self.source.offset, why }
+    }
+
+    /// The next value.
+    fn decode<T: DeserializeOwned>(&mut self) -> Result<T, BackupError> {
+        let mut limited = self.by_ref().take(BACKUP_BYTES_MAX);
+        let value = rmp_serde::from_read(&mut limited).map_err(|error| match limited.limit() {
+            0 => format!("its Cfg is over {BACKUP_BYTES_MAX} bytes"),
+            _ => error.to_string(),
+        });
+        self.failed.take().map_or(Ok(()), Err)?;
+        value.map_err(|why| self.damaged(why))
+    }
+
+    /// Reads the content of a blob to its end.
+    fn read_blob(
+        &mut self,
+        blob: &BackupBlob,
+        into: Option<&dyn BlobStore>,
+    ) -> Result<(), BackupError> {
+        let mut content = self.by_ref().take(blob.bytes);
+        let stored = into.map_or(Ok(()), |it| it.restore(blob, &mut content));
+        let read = stored.and_then(|()| io::copy(&mut content, &mut io::sink()));
+        let is_whole = content.limit() == 0;
+        self.failed.take().map_or(Ok(()), Err)?;
+        let digest = blob.digest.clone();
+        read.map_err(|error| BackupError::Blob { digest, why: error.to_string() })?;
+        is_whole.then_some(()).ok_or_else(|| self.damaged("a blob is truncated".to_owned()))
+    }
+
     /// Makes sure that there is something to read, unless it is over.
     fn advance(&mut self) -> Result<(), BackupError> {
         if self.block.is_empty() && !self.ended {

@@ -51,7 +51,6 @@ pub use self::{
     error::StartError,
     propose::ProposeError,
     read::{READERS_MAX, ReadError},
-    restore::BACKUP_BYTES_MAX,
 };
 use crate::{
     disk::Disk,

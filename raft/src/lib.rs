@@ -30,10 +30,12 @@ pub use kraken_engine::{
 };
 
 pub use self::{
-    backup::{BackupError, BackupHeader, Verified, verify},
+    backup::{
+        BACKUP_BYTES_MAX, BackupBlob, BackupError, BackupHeader, BlobStore, Verified, verify,
+    },
     core::{
-        BACKUP_BYTES_MAX, MEMBERS_MAX, MembershipError, PROPOSALS_MAX, ProposeError, READERS_MAX,
-        ReadError, StartError, genesis::REVISIONS_BEYOND,
+        MEMBERS_MAX, MembershipError, PROPOSALS_MAX, ProposeError, READERS_MAX, ReadError,
+        StartError, genesis::REVISIONS_BEYOND,
     },
     fatal::FatalError,
     folder::FolderError,

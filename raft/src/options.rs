@@ -1,11 +1,11 @@
 //! How a member is started.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use kraken_engine::{model::id::Name, store::LEVEL};
 use kraken_tls::Tls;
 
-use crate::history::Retention;
+use crate::{backup::BlobStore, history::Retention};
 
 /// What a member is and where.
 #[derive(Debug, Clone)]
@@ -39,6 +39,8 @@ pub struct Options {
     pub timers: Timers,
     /// Its identity, which is told what is applied; by default it has none.
     pub tls: Tls,
+    /// The blobs that go into its backups, and come out of one; by default there are none.
+    pub blobs: Option<Arc<dyn BlobStore>>,
 }
 
 impl Options {
@@ -59,6 +61,7 @@ impl Options {
             retention: Retention::default(),
             timers: Timers::default(),
             tls: Tls::default(),
+            blobs: None,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Saves a backup at each interval, verifies it, and only then deletes the oldest ones.
 
+mod blobs;
 mod series;
 
 use std::{
@@ -27,6 +28,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+pub(super) use self::blobs::BackedUp;
 use self::series::Series;
 use crate::config::Config;
 
@@ -139,6 +141,9 @@ impl Backups {
         ensure!(header.epoch == series.epoch, "the cluster was restored meanwhile");
         written.rename(&file, true)?;
         tracing::info!(file = %file.display(), revision = %header.revision, "saved a backup");
+        if header.missing_blobs > 0 {
+            tracing::warn!(missing = header.missing_blobs, "it lacks blobs that this member lacks");
+        }
         for old in series.expired(self.keep) {
             if let Err(error) = fs::remove_file(self.folder.join(old)) {
                 tracing::warn!(%error, file = old, "cannot delete an old backup");

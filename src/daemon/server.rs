@@ -275,6 +275,7 @@ async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result
     options.limits.keep_entries = raft.keep_entries.max(kraken_raft::KEEP_ENTRIES_MIN);
     options.limits.segment_bytes = raft.segment_bytes;
     options.tls = tls.clone();
+    options.blobs = Some(Arc::new(backups::BackedUp(Blobs::at(node.data.join(BLOBS_FOLDER)))));
     options.level_hold = Some(daemon.upgrade.level_hold());
     let takes_plain = http.listener.insecure || http.listener.listen.ip().is_loopback();
     let scheme = if takes_plain { "http" } else { "https" };

@@ -23,7 +23,7 @@ const ROWS: &[(&str, &str)] = &[
     ("discovered machines", "DISCOVERIES_MAX"),
     ("policies", "POLICIES_MAX"),
     ("freezes in force", "FREEZES_MAX"),
-    ("size of a backup", "BACKUP_BYTES_MAX"),
+    ("size of a backup, without its blobs", "BACKUP_BYTES_MAX"),
     ("shortest lease of a singleton", "LEASE_MS_MIN"),
     ("longest lease of a singleton", "LEASE_MS_MAX"),
     ("length of a name", "id::NAME_BYTES_MAX"),

@@ -234,15 +234,27 @@ async fn named(
     with_held: bool,
 ) -> Result<(BTreeMap<Name, Image>, BTreeSet<BlobRef>), QuorumError> {
     let store = read(quorum, consistency, |store| Box::new(store.clone())).await?;
-    let named = offload(move || {
-        let objects = store.of_kind(PROFILE_KIND).chain(store.of_kind(NODE_KIND));
-        let mut blobs: BTreeSet<_> = objects.flat_map(|it| BlobRef::all(&it.cfg)).collect();
-        for node in store.of_kind(NODE_KIND).take_while(|_| with_held) {
-            blobs.extend(BlobRef::all(&store.enforced(node).cfg));
-        }
-        (store.of_kind(IMAGE_KIND).filter_map(image_of).collect(), blobs)
-    });
+    let named = offload(move || named_by(&store, with_held));
     named.await.map_err(|problem| QuorumError::Unavailable(problem.to_string()))
+}
+
+/// The same of a store. Blocks.
+fn named_by(store: &Store, with_held: bool) -> (BTreeMap<Name, Image>, BTreeSet<BlobRef>) {
+    let objects = store.of_kind(PROFILE_KIND).chain(store.of_kind(NODE_KIND));
+    let mut blobs: BTreeSet<_> = objects.flat_map(|it| BlobRef::all(&it.cfg)).collect();
+    for node in store.of_kind(NODE_KIND).take_while(|_| with_held) {
+        blobs.extend(BlobRef::all(&store.enforced(node).cfg));
+    }
+    (store.of_kind(IMAGE_KIND).filter_map(image_of).collect(), blobs)
+}
+
+/// The files that a store needs, each once. Blocks.
+pub fn needed_by(store: &Store) -> Vec<Blob> {
+    let (images, sources) = named_by(store, true);
+    let all = images.values().flat_map(Image::files).cloned();
+    let all = all.chain(sources.iter().filter_map(blob_of));
+    let once: BTreeSet<_> = all.map(|it| (it.digest, it.bytes)).collect();
+    once.into_iter().map(|(digest, bytes)| Blob { digest, bytes }).collect()
 }
 
 /// All that is remembered.

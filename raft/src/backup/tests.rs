@@ -12,6 +12,8 @@ fn header() -> BackupHeader {
         at: Millis::new(3),
         objects: 0,
         voters: Vec::new(),
+        blobs: 0,
+        missing_blobs: 0,
     }
 }
 
@@ -21,7 +23,7 @@ fn backup() -> Vec<u8> {
         bytes.extend_from_slice(&piece);
         Ok(())
     };
-    write(&header(), &Store::new(), take).unwrap();
+    write(&header(), &Store::new(), None, take).unwrap();
     bytes
 }
 

@@ -23,14 +23,12 @@ use super::{
 };
 use crate::{
     background,
-    backup::{self, BackupError, BackupHeader},
+    backup::{self, BackupHeader},
     folder::Folder,
 };
 
 /// Pieces of a backup that wait for who takes them.
 const PIECES_MAX: usize = 4;
-/// Largest backup that is taken in, in bytes.
-pub const BACKUP_BYTES_MAX: u64 = 8 << 30;
 
 impl Core {
     /// What this member has applied, as the pieces of a backup.
@@ -39,7 +37,7 @@ impl Core {
         let why = NO_CLUSTER.to_owned();
         let (store, last, _) = held.ok_or(ReadError::Unavailable { why })?;
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let header = BackupHeader {
+        let mut header = BackupHeader {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: store.cluster(),
             epoch: store.epoch(),
@@ -54,10 +52,16 @@ impl Core {
                 .filter(|it| it.voter)
                 .map(|it| it.address)
                 .collect(),
+            blobs: 0,
+            missing_blobs: 0,
         };
         let (pieces, taken) = channel(PIECES_MAX);
+        let from = self.options.blobs.clone();
         let write = move || {
-            let written = backup::write(&header, &store, |piece| pass(&pieces, piece));
+            let (list, missing) = from.as_ref().map_or_default(|it| it.needed(&store));
+            (header.blobs, header.missing_blobs) = (list.len() as u64, missing);
+            let blobs = from.as_deref().map(|it| (it, list.as_slice()));
+            let written = backup::write(&header, &store, blobs, |piece| pass(&pieces, piece));
             if let Err(error) = written {
                 tracing::info!(%error, "a backup was not received completely");
             }
@@ -93,16 +97,11 @@ impl Core {
     async fn restore_into(
         &self,
         folder: &Folder,
-        mut pieces: Receiver<Bytes>,
+        pieces: Receiver<Bytes>,
     ) -> Result<crate::folder::Identity, MembershipError> {
-        let path = folder.state().join("restoring.tmp");
-        let unreadable = |source| BackupError::Read { offset: 0, source };
-        let receive = move || {
-            let file = receive(&path, &mut pieces).map_err(unreadable);
-            // Its name is not needed while it is open.
-            drop(std::fs::remove_file(&path));
-            backup::read(&mut io::BufReader::new(file?))
-        };
+        let (mut received, into) =
+            (Received { pieces, piece: Bytes::new() }, self.options.blobs.clone());
+        let receive = move || backup::read(&mut received, into.as_deref());
         let read = tokio::task::spawn_blocking(receive).await;
         let unavailable = |why: String| MembershipError::Unavailable { why };
         let (header, store, _) = read.map_err(|error| unavailable(error.to_string()))??;
@@ -133,19 +132,20 @@ fn pass(pieces: &Sender<Bytes>, piece: Bytes) -> io::Result<()> {
     pieces.blocking_send(piece).map_err(|_| io::Error::other("the receiver has stopped"))
 }
 
-/// Writes what comes into a file, and goes back to its beginning.
-fn receive(path: &std::path::Path, pieces: &mut Receiver<Bytes>) -> io::Result<std::fs::File> {
-    use io::{Seek, Write};
-    let mut options = kraken_os::private::options();
-    let mut file = options.read(true).write(true).create(true).truncate(true).open(path)?;
-    let mut bytes = 0;
-    while let Some(piece) = pieces.blocking_recv() {
-        bytes += piece.len() as u64;
-        if bytes > BACKUP_BYTES_MAX {
-            return Err(io::Error::other(format!("it is over {BACKUP_BYTES_MAX} bytes")));
+/// The pieces of a backup as one stream. Reading blocks.
+struct Received {
+    pieces: Receiver<Bytes>,
+    piece: Bytes,
+}
+
+impl io::Read for Received {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            let Some(next) = self.pieces.blocking_recv() else { return Ok(0) };
+            self.piece = next;
         }
-        file.write_all(&piece)?;
+        let taken = into.len().min(self.piece.len());
+        into[..taken].copy_from_slice(&self.piece.split_to(taken));
+        Ok(taken)
     }
-    file.rewind()?;
-    Ok(file)
 }

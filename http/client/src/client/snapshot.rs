@@ -14,7 +14,7 @@ use super::{Call, Client, Error, collect, error::Broken, problem, url::Base};
 /// A backup that stands still for so long is broken off.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How long a backup may take to be sent and begun with.
-const RESTORE_TIMEOUT: Duration = Duration::from_mins(11);
+const RESTORE_TIMEOUT: Duration = Duration::from_mins(121);
 
 /// A backup on its way from a server.
 pub struct Backup {

@@ -32,7 +32,7 @@ const PIECES_MAX: usize = 4;
 /// Bytes that are read and let go after a backup was refused.
 const OVER_BYTES_MAX: usize = 8 << 20;
 /// How long a backup may take to be received and begun with.
-const RESTORE_TIMEOUT: Duration = Duration::from_mins(10);
+const RESTORE_TIMEOUT: Duration = Duration::from_hours(2);
 
 pub(super) fn routes(handlers: &mut Handlers) {
     handlers.read("cluster.save", save);

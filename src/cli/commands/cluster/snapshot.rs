@@ -1,8 +1,9 @@
 //! `kraken cluster snapshot`: all Cfg into a file, and a file into a new quorum.
 
 use std::{
+    env,
     fs::File,
-    io::{BufReader, Read, Write},
+    io::{self, BufReader, Read, Seek as _, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -32,7 +33,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// What to do with a backup.
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
-    /// Save a backup of the desired state to a file
+    /// Save a backup of the desired state, with its images and large sources, to a file
     Save {
         /// The file, which must not exist yet, or - for standard output
         file: PathBuf,
@@ -59,7 +60,11 @@ impl Verb {
     pub(super) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         match self {
             Self::Save { file, stale } => save(client, console, &file, stale).await,
-            Self::Verify { file } => console.print(describe(&file, &check(&file)?)),
+            Self::Verify { file } => {
+                let verified = check(&file)?;
+                warn_of_missing_blobs(&verified, console);
+                console.print(describe(&file, &verified))
+            }
             Self::Restore { file } => {
                 let backup = restore(client, console, &file).await?;
                 warn_of_old_members(client, console, &backup).await;
@@ -77,18 +82,21 @@ async fn save(client: &Client, console: &Console, file: &Path, stale: bool) -> R
         let words = format!("{} already exists", file.display());
         return Err(Failure::failed(words).hint("give the name of a new file"));
     }
-    let write = |bytes: &[u8]| {
-        let written = Fresh::beside(file, bytes).and_then(|it| it.close(true));
-        written.with_context(|| format!("cannot write {}", file.display()))
-    };
+    let unwritable = || format!("cannot write {}", file.display());
+    let folder = file.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // A mistyped folder shows before the download.
-    drop(write(&[])?);
-    let fetched = write(&fetch(client, stale).await?.0)?;
+    drop(Fresh::beside(file, &[]).with_context(unwritable)?);
+    let mut whole = fetch(client, stale, folder).await?;
+    let fresh = Fresh::beside(file, &[]).with_context(unwritable)?;
+    io::copy(&mut whole, &mut fresh.file()).with_context(unwritable)?;
+    let fetched = fresh.close(true).with_context(unwritable)?;
     let verified = check(fetched.path())?;
     fetched
         .rename_new(file)
         .with_context(|| format!("cannot move {} into place", file.display()))?;
-    console.print(describe(file, &verified))
+    console.print(describe(file, &verified))?;
+    warn_of_missing_blobs(&verified, console);
+    Ok(())
 }
 
 /// Prints nothing until the whole backup is verified.
@@ -98,23 +106,40 @@ async fn save_to_output(client: &Client, console: &Console, stale: bool) -> Resu
             Failure::usage("a backup is not text").hint("pipe it into a program, or name a file")
         );
     }
-    let (whole, verified) = fetch(client, stale).await?;
+    let mut whole = fetch(client, stale, &env::temp_dir()).await?;
+    let verified = verify(BufReader::new(&whole)).context("the received backup")?;
+    whole.rewind().context("the received backup")?;
     // Unlike text, a backup that its reader has not taken whole is a failure.
-    let mut output = std::io::stdout().lock();
-    output.write_all(&whole).and_then(|()| output.flush()).context("cannot write the backup")?;
+    let mut output = io::stdout().lock();
+    io::copy(&mut whole, &mut output)
+        .and_then(|_| output.flush())
+        .context("cannot write the backup")?;
     console.note(describe(Path::new("standard output"), &verified));
+    warn_of_missing_blobs(&verified, console);
     Ok(())
 }
 
-/// Downloads and verifies a backup. It stays in memory until then, so that an interrupted command
-/// leaves nothing behind.
-async fn fetch(client: &Client, stale: bool) -> Result<(Vec<u8>, Verified), Failure> {
-    let (mut whole, mut backup) = (Vec::new(), client.cluster_save(stale).await?);
+/// Downloads a backup into a file without a name, so that an interrupted download leaves nothing
+/// behind.
+async fn fetch(client: &Client, stale: bool, folder: &Path) -> Result<File, Failure> {
+    let unwritable = || format!("cannot write to {}", folder.display());
+    let mut whole = tempfile::tempfile_in(folder).with_context(unwritable)?;
+    let mut backup = client.cluster_save(stale).await?;
     while let Some(piece) = backup.next().await? {
-        whole.extend_from_slice(&piece);
+        whole.write_all(&piece).with_context(unwritable)?;
     }
-    let verified = verify(whole.as_slice()).context("the received backup")?;
-    Ok((whole, verified))
+    whole.rewind().with_context(unwritable)?;
+    Ok(whole)
+}
+
+fn warn_of_missing_blobs(verified: &Verified, console: &Console) {
+    let missing = verified.header.missing_blobs;
+    if missing > 0 {
+        console.note(format!(
+            "warning: the backup lacks {missing} of the files of images and large sources, because \
+             its member did not have them; save one from another member, or upload them again"
+        ));
+    }
 }
 
 /// Reads a backup to its end.
@@ -135,8 +160,13 @@ pub(in crate::cli) fn check(file: &Path) -> Result<Verified, Failure> {
 
 fn describe(file: &Path, verified: &Verified) -> String {
     let header = &verified.header;
+    let blobs = match header.blobs {
+        0 => String::new(),
+        1 => " and 1 blob".to_owned(),
+        count => format!(" and {count} blobs"),
+    };
     format!(
-        "{}: {} objects at revision {}, epoch {}, of cluster {:x}, {} bytes, by release {}",
+        "{}: {} objects{blobs} at revision {}, epoch {}, of cluster {:x}, {} bytes, by release {}",
         file.display(),
         header.objects,
         header.revision,
@@ -154,6 +184,7 @@ pub(in crate::cli) async fn restore(
     file: &Path,
 ) -> Result<Verified, Failure> {
     let backup = check(file)?;
+    warn_of_missing_blobs(&backup, console);
     let restored = client.cluster_restore(pieces(file)?).await?;
     let (member, epoch, revision) = (restored.member, restored.epoch, restored.revision);
     console.print(format!(
