@@ -111,6 +111,13 @@ impl Upstream {
         state.read(move |fleet| fleet.restored_at() > Some(revision)).await.unwrap_or(true)
     }
 
+    /// Whether this node is frozen. A node that is stopping cannot rule that out.
+    pub(crate) async fn is_frozen(&self) -> bool {
+        let Some(state) = &self.state else { return false };
+        let is_frozen = |it: &Fleet| it.node(it.me()).is_some_and(|own| own.frozen.is_some());
+        state.read(is_frozen).await.unwrap_or(true)
+    }
+
     /// The epoch of the node's Cfg, unless the node is stopping.
     pub(crate) async fn epoch(&self) -> Option<Epoch> {
         self.state.as_ref()?.read(Fleet::epoch).await.ok()

@@ -21,6 +21,7 @@ pub mod policy;
 mod programs;
 mod reach;
 mod requests;
+mod restore;
 mod retry;
 mod secret_users;
 mod security;
@@ -74,8 +75,11 @@ pub struct Store {
     cluster: ClusterId,
     level: u32,
     epoch: Epoch,
-    /// Whether another restore of the same backup may have used the revisions of this epoch.
+    /// Whether another restore of the same backup may have given out the uids of this epoch. Only
+    /// releases without `first_ordinal` set it.
     shares_revisions: bool,
+    /// Where the ordinals of new uids begin: at random in a restored epoch, and otherwise at 0.
+    first_ordinal: u32,
     revision: Revision,
     objects: DenseMap<Uid, Arc<Object>>,
     keys: Keys,
@@ -182,6 +186,7 @@ impl Default for Store {
             level: LEVEL_FIRST,
             epoch: Epoch::FIRST,
             shares_revisions: false,
+            first_ordinal: 0,
             revision: Revision::default(),
             objects: DenseMap::default(),
             keys: Keys::default(),
@@ -207,30 +212,6 @@ impl Store {
     /// A store to which nothing has been applied.
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// The same Cfg as the beginning of another epoch, at a revision beyond all of its own. What
-    /// was answered to requests is forgotten: those who were answered are told to list again.
-    #[must_use]
-    pub fn in_epoch(mut self, epoch: Epoch, revision: Revision) -> Self {
-        if !self.security.is_unused() {
-            // Nodes take only anchors that are newer than theirs.
-            let security = Arc::make_mut(&mut self.security);
-            security.version = revision.get();
-            security.anchors_mut();
-        }
-        Self { epoch, revision: self.revision.max(revision), requests: Requests::default(), ..self }
-    }
-
-    /// Records whether another restore of the same backup may have used the revisions of its epoch.
-    #[must_use]
-    pub fn sharing_revisions(self, shares_revisions: bool) -> Self {
-        Self { shares_revisions, ..self }
-    }
-
-    /// Whether a uid of this epoch may also be that of an object from another restore.
-    pub(crate) fn shares_revisions(&self) -> bool {
-        self.shares_revisions
     }
 
     /// The feature level: what a newer release has apply do otherwise is done from its level on.
@@ -433,6 +414,7 @@ impl Store {
                 let changes = self.thaw(index, targets)?;
                 Ok(self.applied(index, changes))
             }
+            Command::ConfirmRestore => self.confirm_restore(index, proposal),
             Command::OpenIntents { term: intended, intents } => {
                 same_term(*intended, term)?;
                 Ok(self.open_intents(intents, proposal.at))

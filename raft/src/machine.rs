@@ -267,6 +267,7 @@ impl Shared {
             Command::Pause { is_paused, .. } => {
                 Some(format!("{} a rollout", if *is_paused { "pauses" } else { "resumes" }))
             }
+            Command::ConfirmRestore => Some("confirms the restore".to_owned()),
             Command::Secure(operation) => {
                 operation.written_secret().map(|it| format!("sets the secret {it}"))
             }

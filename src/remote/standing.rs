@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 
-use kraken_engine::model::{manifest::NODE_KIND, nodeset, resource::RENDERED};
+use kraken_engine::model::{manifest::NODE_KIND, nodeset, object::BY_RESTORE, resource::RENDERED};
 use kraken_types::view::ObjectView;
 
 use super::fleet::{is_attached, reference};
@@ -155,6 +155,9 @@ fn advice(node: &ObjectView) -> (&'static str, String) {
         |name: &str| ("waiting", format!("what it waits for, and who must act: kraken why {name}"));
     let phase = node.status.as_ref().map(|status| status.phase.as_str());
     match (phase, &node.frozen) {
+        (Some("Frozen"), Some(frozen)) if frozen.by == BY_RESTORE => {
+            ("frozen", "to review the restore and continue: kraken cluster confirm".to_owned())
+        }
         (Some("Frozen"), Some(frozen)) => {
             let which = match frozen.scope.as_str() {
                 "all" => "--all".to_owned(),

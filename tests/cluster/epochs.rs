@@ -1,5 +1,8 @@
 //! Another epoch: a quorum begins with a backup, or with what its last member holds.
 
+mod confirmation;
+mod contents;
+
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
@@ -15,6 +18,17 @@ use crate::{
     KRAKEN,
     manifests::{CONVERGED_MAX, web},
 };
+
+const CONFIRM: &str = "kraken cluster confirm --yes";
+
+/// Replaces m1, the only member, by one that is restored from the file `backup`.
+pub(crate) async fn restore(cluster: &mut TestCluster) -> Result<()> {
+    cluster.kill9("m1")?;
+    cluster.wipe("m1")?;
+    cluster.comes_by("m1", None)?;
+    cluster.start_node("m1")?;
+    cluster.shell()?.soon("kraken cluster snapshot restore backup", "kraken cluster confirm").await
+}
 
 /// Has all members but the first join it anew.
 fn rejoin(cluster: &mut TestCluster, first: &str) -> Result<()> {
@@ -63,6 +77,7 @@ async fn quorum_restored_from_a_backup_is_followed_by_leaves_and_clients_list_ag
     assert!(again.code != 0 && again.err.contains("already"), "{again:?}");
     rejoin(&mut cluster, "m1")?;
     cluster.ready().await?;
+    cli.run(&["cluster", "confirm", "--yes"]).await?;
 
     let nodes = cluster.converged(&["n1"], CONVERGED_MAX).await?;
     assert!(!nodes.contains_key("n2"), "it was written after the backup");
@@ -111,6 +126,7 @@ async fn running_agents_give_up_a_write_that_the_backup_lacks() -> Result<()> {
     cluster.comes_by("m1", None)?;
     cluster.start_node("m1")?;
     shell.soon("kraken cluster snapshot restore b", "restored").await?;
+    shell.soon(CONFIRM, "is confirmed").await?;
     shell.soon("cat n1.txt r1.txt", "savedsaved").await?;
     shell.soon(&set("later"), "revision").await?;
     shell.soon("cat n1.txt r1.txt", "laterlater").await?;
@@ -138,6 +154,8 @@ async fn last_member_goes_on_alone_and_others_come_anew() -> Result<()> {
         cluster.kill9(member)?;
         cluster.wipe(member)?;
     }
+    let held = registers(&survivor, "stale").await?;
+    history.check(&held)?;
     let file = cluster.folder().join("stale.backup");
     let file = file.to_str().context("a path")?;
     let cli = cluster.cli_of("m2")?;
@@ -156,10 +174,16 @@ async fn last_member_goes_on_alone_and_others_come_anew() -> Result<()> {
     cluster.start_node("m2")?;
     rejoin(&mut cluster, "m2")?;
     cluster.ready().await?;
+    cluster.shell()?.soon("kraken get nodes n1", "Frozen").await?;
+    cli.run(&["cluster", "confirm", "--yes"]).await?;
 
     cluster.converged(&["n1"], CONVERGED_MAX).await?;
     assert_eq!(cluster.services().await?, services, "no managed process was started again");
-    history.check(&registers(&cluster.edge()?, "linearizable").await?)?;
+    // The freeze has moved the revisions of the registers.
+    let kept = registers(&cluster.edge()?, "linearizable").await?;
+    let [held, kept] =
+        [held, kept].map(|all| Vec::from_iter(all.into_iter().map(|(name, it)| (name, it.value))));
+    assert_eq!(kept, held);
     let written = cluster.edge()?.apply(&web("n[1-2]")).await?;
     assert!(written > last + 1_000_000);
     cluster.pass()

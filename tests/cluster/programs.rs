@@ -415,3 +415,26 @@ async fn one_crash_of_a_new_release_stops_its_rollout_until_it_is_steady() -> Re
     shell.says("kraken module list", "1.0.0 on 2, 1.1.0 on 1").await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_a_backup_lacks_runs_until_the_restore_is_confirmed() -> Result<()> {
+    if !has_tools()? {
+        return Ok(());
+    }
+    let (mut cluster, shell) = start(&Shape::of(1, 1)).await?;
+    shell.run("kraken cluster snapshot save backup; kraken module add t").await?;
+    shell.soon("kraken module list", "1.0.0 on 2").await?;
+    let before = pids(&cluster, "n1")?;
+    crate::epochs::restore(&mut cluster).await?;
+    shell.soon("kraken get nodes n1", "UP Frozen").await?;
+    // The agent polls its programs in this time.
+    shell.run("sleep 5").await?;
+    assert_eq!(pids(&cluster, "n1")?, before);
+    shell.run("kraken cluster confirm --yes").await?;
+    wait_until("its processes are gone", PATIENCE, async || {
+        ensure!(pids(&cluster, "n1")?.is_empty(), "some run");
+        Ok(())
+    })
+    .await?;
+    cluster.pass()
+}

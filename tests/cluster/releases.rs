@@ -57,6 +57,7 @@ async fn backups_of_earlier_releases_are_restored() -> Result<()> {
         })
         .await?;
         cluster.ready().await?;
+        cli.run(&["cluster", "confirm", "--yes"]).await?;
         let differences = release.differences_of_backup(&cluster.edge()?).await?;
         ensure!(differences.is_empty(), "{release:?}: {differences:#?}");
         cluster.pass()?;

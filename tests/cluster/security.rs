@@ -5,6 +5,7 @@ mod local;
 mod nodes;
 mod people;
 mod power;
+mod restored;
 mod secrets;
 mod tenant;
 mod upgrade;

@@ -165,6 +165,9 @@ async fn a_cluster_from_a_backup_and_from_its_last_member() -> Result<()> {
     book.ends(&second.cli, page, "cluster snapshot restore ../all.backup", 0).await?;
     second.sees(1).await?;
 
+    let page = "cluster_confirm";
+    book.ends(&first.cli, page, "cluster confirm", 0).await?;
+
     let page = "cluster_recover";
     let recover = "cluster recover --data data";
     book.ends(&first.cli, page, recover, 4).await?;

@@ -134,6 +134,11 @@ impl Reporter {
         self.upstream.is_restored_after(revision).await
     }
 
+    /// Whether the module's node is frozen or paused.
+    pub async fn is_frozen(&self) -> bool {
+        self.upstream.is_frozen().await
+    }
+
     /// The epoch of the node's Cfg, which each restore changes. A stopping node has none.
     pub async fn epoch(&self) -> Option<Epoch> {
         self.upstream.epoch().await

@@ -12,6 +12,7 @@ use crate::{
         link::{LINK_PATH, Link},
         mutation::Lane,
         namesake::namesake_of,
+        object::BY_RESTORE,
         reason::{REPORTED_DRIFT, ReasonCode},
         status::{HOST_DELETED, HOST_DOWN, PhaseName, Status},
         time::Millis,
@@ -32,6 +33,9 @@ pub fn who_must_act(
 ) -> String {
     if let Some(frozen) = &subject.object.frozen {
         let (by, scope) = (&frozen.by, &frozen.scope);
+        if by == BY_RESTORE {
+            return "an admin: the cluster was restored; run `kraken cluster confirm`".to_owned();
+        }
         let why = if is_by_engine(by) {
             " because a policy's maxFailed was exceeded (see `kraken events --type rollout`)"
         } else {

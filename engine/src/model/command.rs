@@ -167,6 +167,9 @@ pub enum Command {
         /// The policy.
         policy: Name,
     },
+    /// Lifts the freeze of a restore, and enables the restored credentials. It is proposed only in
+    /// an epoch that began with these.
+    ConfirmRestore,
 }
 
 impl From<Declarations> for Command {

@@ -128,7 +128,8 @@ pub struct Uid(u128);
 
 impl Uid {
     /// The uid of the `ordinal`-th object created by the entry at `revision` of `cluster`.
-    /// Pure, so that every replica gives the object the same one; unique because a revision is.
+    /// Pure, so that every replica gives the object the same one. It is unique because a revision
+    /// is within an epoch, and because the ordinals of a restored epoch begin at random.
     pub fn derive(cluster: ClusterId, revision: Revision, ordinal: u32) -> Self {
         // RFC 9562 version 8: 48 bits of the cluster, the version, 12 high bits of the revision,
         // the variant, its 30 low bits, 32 bits of the ordinal.
@@ -146,6 +147,11 @@ impl Uid {
     /// Whether an entry after this revision created the object.
     pub(crate) fn is_after(self, revision: Revision) -> bool {
         self.at() > Self::derive(ClusterId::default(), revision, 0).at()
+    }
+
+    /// The bits of the ordinal.
+    pub(crate) fn ordinal(self) -> u32 {
+        u32::try_from(self.0 & u128::from(u32::MAX)).unwrap_or_default()
     }
 
     /// The bits of the revision.

@@ -270,6 +270,9 @@ impl OnDelete {
     }
 }
 
+/// The author of the freeze with which a restored cluster begins.
+pub const BY_RESTORE: &str = "the restore";
+
 /// Who froze an object and when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

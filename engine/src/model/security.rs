@@ -9,6 +9,7 @@ mod fingerprint;
 mod operation;
 mod pin;
 mod registry;
+mod restored;
 mod role;
 mod view;
 mod views;

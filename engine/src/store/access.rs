@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub(super) use self::paths::names_secret;
 pub use self::paths::{may_change_files, may_open};
-use super::{Freeze, Scope, Store, freeze::scopes, history::Record};
+use super::{Freeze, Scope, Store, freeze::scopes, history::Record, restore::NEEDS_ADMIN};
 use crate::model::{
     command::{Command, Op, Proposal, Refusal, Targets},
     id::{Name, Uid},
@@ -137,6 +137,9 @@ impl Store {
                 self.permit_targets(view, Verb::Freeze, targets)
             }
             Command::Retry { targets } => self.permit_targets(view, Verb::Retry, targets),
+            Command::ConfirmRestore => {
+                view.is_admin().then_some(()).ok_or_else(|| forbidden(view, NEEDS_ADMIN))
+            }
             // It runs on members too.
             Command::Install(_) => view
                 .is_admin()

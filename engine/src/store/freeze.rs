@@ -151,7 +151,7 @@ impl Store {
         Err(Refusal::NoSuchObject(ObjectRef { kind, namespace: None, name: name.clone() }))
     }
 
-    fn resolve_freezes(&mut self, index: Revision) -> Vec<Change> {
+    pub(super) fn resolve_freezes(&mut self, index: Revision) -> Vec<Change> {
         let (nodes, others): (Vec<&Freeze>, Vec<&Freeze>) =
             self.freezes.iter().partition(|freeze| matches!(freeze.scope, Scope::Node(_)));
         let nodes: BTreeMap<String, &Freeze> =

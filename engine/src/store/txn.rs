@@ -228,7 +228,8 @@ impl<'a> Staged<'a> {
     }
 
     pub(super) fn fresh(&mut self, key: &ObjectRef) -> Object {
-        let uid = Uid::derive(self.store.cluster, self.index, self.ordinal);
+        let ordinal = self.store.first_ordinal + self.ordinal;
+        let uid = Uid::derive(self.store.cluster, self.index, ordinal);
         // No transaction creates more than `OPS_MAX` objects.
         self.ordinal += 1;
         self.created.insert(key.clone(), uid);

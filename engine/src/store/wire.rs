@@ -39,6 +39,8 @@ pub(super) struct Stored {
     epoch: Epoch,
     #[serde(default)]
     shares_revisions: bool,
+    #[serde(default)]
+    first_ordinal: u32,
     #[serde(default = "level_first")]
     level: u32,
     revision: Revision,
@@ -77,6 +79,8 @@ struct Writing<'a> {
     epoch: Epoch,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     shares_revisions: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_ordinal: Option<u32>,
     #[serde(skip_serializing_if = "is_level_first")]
     level: u32,
     revision: Revision,
@@ -120,6 +124,7 @@ impl Serialize for Store {
             cluster: self.cluster,
             epoch: self.epoch,
             shares_revisions: self.shares_revisions,
+            first_ordinal: Some(self.first_ordinal).filter(|it| *it > 0),
             level: self.level,
             revision: self.revision,
             objects: &objects,
@@ -191,6 +196,7 @@ impl TryFrom<Stored> for Store {
             cluster: stored.cluster,
             epoch: stored.epoch,
             shares_revisions: stored.shares_revisions,
+            first_ordinal: stored.first_ordinal,
             level: stored.level,
             revision: stored.revision,
             keys: stored.objects.iter().map(|object| (&object.key, object.uid)).collect(),

@@ -254,6 +254,8 @@ async fn ask_all(contract: &mut Contract, fixture: &Fixture) {
         ("POST /v1/cluster/promote", json!({ "member": 1 }), 200),
         ("POST /v1/cluster/leader", json!({ "to": "m1" }), 200),
         ("GET /v1/cluster/snapshot", none.clone(), 200),
+        ("GET /v1/cluster/restore", none.clone(), 200),
+        ("POST /v1/cluster/restore/confirm", none.clone(), 200),
         ("GET /healthz", none.clone(), 200),
         ("GET /readyz", none.clone(), 200),
         ("GET /metrics", none.clone(), 200),

@@ -25,6 +25,7 @@ mod operations;
 mod page;
 mod probe;
 mod render;
+mod restore;
 mod rollouts;
 mod saved;
 mod security;
@@ -102,6 +103,7 @@ pub(crate) fn handlers() -> Handlers {
         cluster::routes,
         upgrade::routes,
         snapshot::routes,
+        restore::routes,
         security::routes,
         health::routes,
         metrics::routes,

@@ -8,7 +8,7 @@ mod fetch;
 mod shelf;
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
     time::Duration,
@@ -28,7 +28,7 @@ use kraken_actors::{
 };
 use kraken_engine::model::{
     id::{Name, Revision},
-    object::Object,
+    object::{BY_RESTORE, Object},
     path::Pattern,
     program::{NO_RELEASE, module_at, path_of, release_in},
     schema::digest_of,
@@ -64,6 +64,8 @@ pub fn factory(node: Programs, download: Download) -> Factory {
             download,
             kit,
             entries,
+            has_kept: Cell::default(),
+            thaw_watch: Mutex::default(),
         }))))
     };
     Factory::dynamic((host::manifest(), Reach::default()), build, |_, _| Box::pin(async {}))
@@ -76,6 +78,10 @@ struct Installer {
     download: Download,
     kit: Kit,
     entries: RefCell<BTreeMap<Name, Rc<Entry>>>,
+    /// Whether a poll has kept a program that a restore has removed.
+    has_kept: Cell<bool>,
+    /// Held by the task that waits for the thaw.
+    thaw_watch: Mutex<()>,
 }
 
 /// One program of the node.
@@ -145,10 +151,29 @@ impl Installer {
         join_all(modules.iter().map(|module| self.look_at(&node, known, module))).await;
     }
 
+    /// Whether the node has not thawed since a restore, which may have lost its programs.
+    async fn is_frozen_since_restore(&self, node: &Object) -> bool {
+        let Some(frozen) = &node.frozen else { return false };
+        frozen.by == BY_RESTORE || self.kit.reporter.is_restored_after(frozen.revision).await
+    }
+
+    /// Polls until no program is kept any more, because a thaw does not cause a poll.
+    async fn watch_for_thaw(&self) {
+        let Ok(_only) = self.thaw_watch.try_lock() else { return };
+        while self.has_kept.take() {
+            sleep(Duration::from_secs(1)).await;
+            self.look().await;
+        }
+    }
+
     async fn look_at(&self, node: &Object, known: Revision, module: &Name) {
         let (entry, wanted) = (self.entry(module), release_in(&node.cfg, module));
+        let since = entry.record.borrow().since;
         // A member that replays its log passes through the time before the program.
-        if wanted.is_none() && known >= entry.record.borrow().since {
+        let is_removed = wanted.is_none() && known >= since;
+        let is_kept = is_removed && self.is_frozen_since_restore(node).await;
+        self.has_kept.set(self.has_kept.get() || is_kept);
+        if is_removed && !is_kept {
             entry.removed.take().cancel();
             let mut is_hosted = entry.is_hosted.lock().await;
             if std::mem::take(&mut *is_hosted) {
@@ -341,6 +366,9 @@ impl Handler<Poll> for Module {
         Box::pin(async move {
             if !poll.objects.is_empty() {
                 installer.look().await;
+            }
+            if installer.has_kept.get() {
+                actix::spawn(async move { installer.watch_for_thaw().await });
             }
         })
     }

@@ -10,7 +10,10 @@
 use std::{collections::BTreeSet, time::SystemTime};
 
 use kraken_engine::{
-    model::id::{ClusterId, Epoch, MemberId, Revision},
+    model::{
+        id::{ClusterId, Epoch, MemberId, Revision},
+        time::Millis,
+    },
     store::Store,
 };
 use openraft::storage::RaftLogStorage;
@@ -33,8 +36,8 @@ const TERMS_BEYOND: u64 = 1_000_000;
 /// More terms than a quorum uses in a second, on average.
 const TERMS_A_SECOND: u64 = 10;
 /// A clock that is behind adds its seconds within this period to the epoch, the first revision and
-/// the first term. Two restores of one backup would otherwise give out the same uids. A longer
-/// period would put the epoch further ahead of the next restore with a correct clock.
+/// the first term, so that nodes can tell two restores of one backup apart. A longer period would
+/// put the epoch further ahead of the next restore with a correct clock.
 const SPREAD_SECONDS: u64 = 600;
 
 /// What a new quorum begins with.
@@ -84,12 +87,9 @@ pub(crate) async fn begin(
     let index = first_of(epoch.revision_floor().get(), index, revisions);
     let terms = TERMS_BEYOND + spread * TERMS_A_SECOND;
     let term = first_of(epoch.seconds().saturating_mul(TERMS_A_SECOND), term, terms);
-    // Revisions that do not follow from the time may be lower than those of an earlier restore.
-    let is_behind = now < store.epoch().get() || index != epoch.revision_floor().get();
-    if is_behind {
-        tracing::warn!("the clock is behind the restored state: groups keep all their orphans");
-    }
-    let mut store = store.in_epoch(epoch, Revision::new(index)).sharing_revisions(is_behind);
+    let mut store = store.in_epoch(epoch, Revision::new(index));
+    store.seed_uids(entropy::number());
+    store.await_confirmation(Millis::new(now.saturating_mul(1_000)));
     store.retire_other_members(&peer.name);
     let begun = Begun { epoch: store.epoch(), revision: store.revision() };
     let last = log_id(term, index);

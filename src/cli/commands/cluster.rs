@@ -1,5 +1,6 @@
 //! `kraken cluster`: the quorum: who votes, who leads, who comes and goes.
 
+mod confirm;
 mod recover;
 pub(super) mod snapshot;
 mod unprotect;
@@ -74,6 +75,7 @@ enum Verb {
     #[command(subcommand)]
     Snapshot(snapshot::Verb),
     Recover(recover::Args),
+    Confirm(confirm::Args),
     Unprotect(unprotect::Args),
 }
 
@@ -123,6 +125,7 @@ impl Args {
             }
             Verb::Snapshot(verb) => verb.run(client, console).await,
             Verb::Recover(args) => args.run(console).await,
+            Verb::Confirm(args) => args.run(client, console).await,
             Verb::Unprotect(args) => args.run(client, console).await,
         }
     }

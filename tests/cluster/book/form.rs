@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::{KRAKEN, edge, kube, quorum};
 
 /// Blocks that need machines: a text in each, and the test that has those and types it.
-const TYPED: [(&str, &str); 33] = [
+const TYPED: [(&str, &str); 34] = [
     ("examples/slurm", SLURM),
     ("image exec compute", "examples/slurm/check"),
     ("kraken rollback", SLURM),
@@ -19,6 +19,7 @@ const TYPED: [(&str, &str); 33] = [
     ("--sort port", RACK),
     ("--unknown 1", MACHINES),
     ("apply -f c1.yaml", RACK),
+    ("cluster confirm", MANUAL),
     ("cluster recover", MANUAL),
     ("cluster remove", MANUAL),
     ("console q1", MACHINES),

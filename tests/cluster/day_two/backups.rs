@@ -56,8 +56,8 @@ async fn a_scheduled_backup_is_restored_and_only_own_old_ones_are_deleted() -> R
     let first = shell.run(restored).await?;
     shell.soon(&format!("test ! -e {first} && ls {oldest}"), ".backup").await?;
     shell.soon("kraken get nodes --show-labels", "saved=yes").await?;
-    shell.soon("kraken cluster status 2>&1", "m1 lacks 1 of the files").await?;
-    shell.run("kraken apply -f site").await?;
+    shell.run("cmp site/big m1/data/blobs/$(sha256sum <site/big | cut -c-64)").await?;
+    shell.run("kraken cluster confirm --yes").await?;
     shell.soon("kraken cluster status 2>&1 | grep -q warning || echo none", "none").await?;
     cluster.pass()
 }

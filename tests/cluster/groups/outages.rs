@@ -190,7 +190,8 @@ async fn restore_saved(fleet: &mut Fleet, hide: &str) -> Result<()> {
     fleet.shell.run(&format!("{hide} > hidden; rm -df token-*")).await?;
     fleet.cluster.comes_by("m1", None)?;
     fleet.cluster.start_node("m1")?;
-    fleet.shell.soon("kraken cluster snapshot restore backup", "restored").await
+    fleet.shell.soon("kraken cluster snapshot restore backup", "restored").await?;
+    fleet.shell.soon("kraken cluster confirm --yes", "is confirmed").await
 }
 
 /// Restores while listings are empty, and the leaf, if there is one, has lost its records.

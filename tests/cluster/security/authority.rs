@@ -94,7 +94,7 @@ async fn a_backup_and_the_recovery_key_bring_back_nodes_and_secrets() -> Result<
     shell.soon("kraken cluster snapshot restore backup", "").await?;
     shell.soon("kraken security status", "m1 does not have the root key").await?;
     shell.fails("echo guess | kraken ca recover", "not the recovery key").await?;
-    shell.run("kraken ca recover < key").await?;
+    shell.run("kraken ca recover < key; kraken cluster confirm --yes").await?;
     opens_secret(&shell, "restored").await?;
     cluster.pass()
 }

@@ -187,6 +187,7 @@ restored_hosts_file() {
   before=$(stat -c '%i %y' "n1/$FILES"/{hosts,cpus})
   soon kraken cluster snapshot restore backup
   soon kraken ca recover <key
+  kraken cluster confirm --yes
   soon says 'stays as it is until n2 has reported' kraken why n1
   says "$before" stat -c '%i %y' "n1/$FILES"/{hosts,cpus}
   kraken delete n2 --force

@@ -139,6 +139,7 @@ impl Release {
         let (mut then, mut now) = (self.answers()?, self.ask(edge, &[]).await?);
         for answers in [&mut then, &mut now] {
             answers.stored.retain(|exchange| !exchange.request.is_of_the_past());
+            answers.stored.iter_mut().for_each(answers::Exchange::forget_object_revisions);
         }
         Ok(then.differences(&now))
     }

@@ -3,15 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Health, Member, Round, health::node_of};
-use crate::{
-    model::{
-        batch,
-        id::Uid,
-        object::OnDelete,
-        time::Millis,
-        workload::{ADOPTS, Action, Cause, MACHINE, kinds::listing_lag_ms, site_of},
-    },
-    store::Store,
+use crate::model::{
+    batch,
+    object::OnDelete,
+    time::Millis,
+    workload::{ADOPTS, Action, Cause, MACHINE, kinds::listing_lag_ms, site_of},
 };
 
 /// A resource that has the tag of a group and no object.
@@ -22,15 +18,6 @@ pub(super) struct Orphan {
     /// A restore may have lost its object. It may be in use, so it is not destroyed. Nor is it
     /// adopted, because the group would then destroy another machine as surplus.
     pub(super) is_kept: bool,
-}
-
-/// Whether an object may have been created before the latest restore or recovery. If the clock was
-/// behind then, the object may be of a revision that the store has not reached, or has used again.
-fn predates_restore(store: &Store, uid: Uid) -> bool {
-    let start = store.epoch().start(store.revision());
-    store.shares_revisions()
-        || start.is_some_and(|it| !uid.is_after(it))
-        || uid.is_after(store.revision())
 }
 
 impl Round<'_> {
@@ -99,7 +86,7 @@ impl Round<'_> {
         *known = strays
             .map(|(uid, id)| {
                 let since = known.get(id).map_or(self.now, |it| it.since);
-                let is_kept = uid.is_some_and(|it| predates_restore(store, it));
+                let is_kept = uid.is_some_and(|it| store.predates_restore(it));
                 (id.clone(), Orphan { since, is_kept })
             })
             .collect();

@@ -49,6 +49,9 @@ pub struct Security {
     /// The other versions of secrets that a rollout needs.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub other_versions: OrdMap<(Name, u64), Arc<Secret>>,
+    /// Until an admin confirms a restore: the hashes of its tokens, and its keys of users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<OrdSet<Fingerprint>>,
     #[serde(skip)]
     pub(crate) views: Views,
 }
@@ -285,6 +288,9 @@ impl Security {
 
     /// When a caller's credential ends, unless the registry changes; `None` if it is not known.
     pub fn counts_until(&self, by: &By) -> Option<Millis> {
+        if self.is_disabled(by) {
+            return None;
+        }
         match &by.proof {
             Proof::Engine | Proof::Owner | Proof::Plain | Proof::Local => Some(Millis::NEVER),
             Proof::Issuer(issuer) => self.issuers.contains_key(issuer).then_some(Millis::NEVER),
@@ -329,6 +335,8 @@ impl Security {
             return View::admin(&by.subject, "being root or the user of the daemon (role admin)");
         }
         let own = self.bindings.iter().filter(|(_, one)| one.subjects.iter().any(|it| by.is(it)));
+        // A local user has no credential that could be disabled.
+        let own = own.filter(|_| !(self.is_unconfirmed() && by.proof == Proof::Plain));
         let grants = own.flat_map(|(name, Binding { role, namespace, .. })| {
             self.grants(&format!("binding {name}"), role, namespace.as_ref())
         });

@@ -115,6 +115,9 @@ impl Security {
         let enabled = Uid::derive(self.anchors.cluster, Revision::new(self.enabled), 0);
         let is_older = uid.is_some_and(|uid| uid < enabled);
         match (&asked.authority, class) {
+            (Authority::Token(_, hash), _) if self.has_disabled(hash) => Err(Denial::TokenSpent(
+                "the token is disabled until an admin confirms the restore".to_owned(),
+            )),
             (Authority::Token(id, hash), _) => {
                 let token = self.tokens.get(id).filter(|token| token.hash == *hash);
                 let token = token.ok_or_else(|| "the token has expired or was deleted".to_owned());

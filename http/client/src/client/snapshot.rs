@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{Method, body::Incoming};
+use kraken_types::view::{cluster::RestoreView, write::Written};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -77,6 +78,16 @@ impl Client {
             server: base.as_str().to_owned(),
             why: error.to_string(),
         })
+    }
+
+    /// What the confirmation of a restore would change.
+    pub async fn restore_review(&self) -> Result<RestoreView, Error> {
+        self.raw_get("/v1/cluster/restore").await?.json()
+    }
+
+    /// Lifts the freeze of a restore, and enables the restored credentials.
+    pub async fn restore_confirm(&self) -> Result<Written, Error> {
+        self.send(Call::new(Method::POST, "/v1/cluster/restore/confirm")).await?.json()
     }
 
     async fn try_restore(

@@ -98,6 +98,12 @@ impl Caller {
         if let Some(granted) = self.granted(security, now) {
             return Ok(granted.view.clone());
         }
+        if security.is_disabled(&self.by) || self.lasts.is_some() && security.is_unconfirmed() {
+            return Err(Problem::unauthenticated(
+                "the cluster was restored, and this credential is disabled until root on a member \
+                 runs `kraken cluster confirm`",
+            ));
+        }
         let is_current = |(since, until)| now < until && !security.is_logged_out(&self.by, since);
         let counts = self.lasts.is_none_or(is_current)
             && self.session.as_ref().is_none_or(|(csrf, root)| {

@@ -1,7 +1,25 @@
 //! The status of the quorum and its members.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// What the confirmation of a restore would change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Restore")]
+pub struct RestoreView {
+    /// Whether a restore awaits its confirmation. If not, the other fields are empty.
+    pub pending: bool,
+    /// The planned steps, by the node set or the other object that they change.
+    pub steps: BTreeMap<String, Vec<String>>,
+    /// The nodes that are not connected, as a node set. They may need more steps.
+    pub disconnected: String,
+    /// The disabled credentials and the bindings. Absent without the verb `audit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials: Option<Vec<String>>,
+}
 
 /// How the quorum is, seen from one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,7 @@
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::PathBuf,
     rc::{Rc, Weak},
@@ -17,7 +17,7 @@ use kraken_actors::{
     task,
 };
 use kraken_engine::model::{
-    id::{Epoch, Name, Revision},
+    id::{Epoch, Name, Revision, Uid},
     manifest::{Manifest, PathSpec},
     resource::REVISION,
     state::State,
@@ -40,12 +40,16 @@ const COMMAND_MAX: Duration = Duration::from_mins(4);
 const SOLO_MARK: &str = ".solo";
 /// How long after the module's start a solo may run without being assigned to this node.
 const CLAIM_WITHIN: Duration = Duration::from_secs(15);
+/// How often a task that a restore has removed checks whether its node is still frozen.
+const THAW_POLL: Duration = Duration::from_millis(500);
 
 pub(crate) struct Tasks {
     config: Config,
     kit: Kit,
     /// The folders of solos from before the module's start that no object has claimed yet.
     unclaimed: Rc<RefCell<BTreeSet<PathBuf>>>,
+    /// The tasks that a restore has removed, and that run until the node is thawed.
+    held: RefCell<BTreeMap<Uid, Arc<Keeper>>>,
 }
 
 #[derive(Default)]
@@ -107,6 +111,9 @@ impl Tasks {
         if let Some(keeper) = task.state.keeper.get() {
             return Ok(keeper);
         }
+        if let Some(keeper) = self.held.borrow_mut().remove(&task.view().uid) {
+            return Ok(task.state.keeper.get_or_init(|| keeper));
+        }
         let data = self.folder(&task.view());
         let is_old = data.exists();
         private::create_folder_with(&data, private::TRAVERSABLE)?;
@@ -119,6 +126,20 @@ impl Tasks {
         }
         let keeper = adopt(Kit { data, ..self.kit.clone() }, &self.config)?;
         Ok(task.state.keeper.get_or_init(|| keeper))
+    }
+
+    /// Waits while the node is frozen. Returns false if the task has come back meanwhile.
+    async fn hold(&self, task: &ObjectView, keeper: &Arc<Keeper>) -> bool {
+        let reporter = &self.kit.reporter;
+        self.held.borrow_mut().insert(task.uid, keeper.clone());
+        if reporter.is_frozen().await {
+            let key = &task.key;
+            reporter.log(&format!("the restored state lacks {key}; it stops when the node thaws"));
+        }
+        while reporter.is_frozen().await && self.held.borrow().contains_key(&task.uid) {
+            tokio::time::sleep(THAW_POLL).await;
+        }
+        self.held.borrow_mut().remove(&task.uid).is_some()
     }
 
     /// Whether the command that it runs once is still to be run.
@@ -166,7 +187,7 @@ impl Backend for Tasks {
                 config.clone(),
             ));
         }
-        Self { config, kit, unclaimed }
+        Self { config, kit, unclaimed, held: RefCell::default() }
     }
 
     fn selects(object: &ObjectView) -> bool {
@@ -249,13 +270,17 @@ impl Backend for Tasks {
     /// Stops a task and removes its folder, unless a restore or a crash may be why it is gone.
     async fn forget(&self, task: &Task) {
         let Some(keeper) = task.state.keeper.get() else { return };
-        keeper.shut_down(SHUTDOWN_GRACE).await;
         let (view, reporter) = (task.view(), &self.kit.reporter);
         let folder = self.folder(&view);
         let written = view.dsc.get(REVISION).and_then(|it| it.as_int()?.try_into().ok());
         // After a restore with a wrong clock, revisions do not tell which epoch is the later one.
         let is_restored = task.state.epoch.get() != reporter.epoch().await
             || reporter.is_restored_after(Revision::new(written.unwrap_or_default())).await;
+        // A solo may be started elsewhere as soon as the restore is confirmed.
+        if is_restored && view.key.kind.as_str() != SOLO && !self.hold(&view, keeper).await {
+            return;
+        }
+        keeper.shut_down(SHUTDOWN_GRACE).await;
         if is_restored || task.state.is_inherited.get() {
             let (task, folder) = (&view.key, folder.display());
             let why = if is_restored {
@@ -274,11 +299,9 @@ impl Backend for Tasks {
         let ending = tasks.iter().filter(|task| {
             self.config.on_shutdown.stops() || task.view().key.kind.as_str() == SOLO
         });
-        join_all(
-            ending
-                .filter_map(|task| task.state.keeper.get())
-                .map(|keeper| keeper.shut_down(SHUTDOWN_GRACE)),
-        )
-        .await;
+        let held = self.held.take();
+        let held = held.values().filter(|_| self.config.on_shutdown.stops());
+        let keepers = ending.filter_map(|task| task.state.keeper.get()).chain(held);
+        join_all(keepers.map(|keeper| keeper.shut_down(SHUTDOWN_GRACE))).await;
     }
 }

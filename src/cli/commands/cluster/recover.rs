@@ -13,6 +13,7 @@ use kraken_engine::model::id::ClusterId;
 use kraken_raft::{other_members, recover};
 use kraken_tls::web::Roots;
 
+use super::confirm::NEXT_STEP;
 use crate::{
     daemon::{self, server::RAFT_FOLDER},
     exit::{Exit, Failure},
@@ -66,7 +67,7 @@ impl Args {
         console.print(format!(
             "cluster {:x} continues in epoch {} at revision {}, with {} objects as of revision \
              {}\nthe previous data is kept in {}\nstart this server, then let new members join it \
-             with empty data folders\n",
+             with empty data folders\n{NEXT_STEP}",
             recovered.cluster.get(),
             recovered.epoch,
             recovered.revision,

@@ -22,6 +22,7 @@ use tokio::{
     time::timeout,
 };
 
+use super::confirm::NEXT_STEP;
 use crate::{exit::Failure, terminal::console::Console};
 
 /// Bytes that are sent at a time.
@@ -48,7 +49,8 @@ pub(super) enum Verb {
     },
     /// Create a cluster from a backup, in a new epoch
     ///
-    /// The connected server becomes its first member. It must not belong to a cluster yet.
+    /// The connected server becomes its first member. It must not belong to a cluster yet. The new
+    /// cluster changes nothing until you run `kraken cluster confirm`.
     Restore {
         /// The file
         file: PathBuf,
@@ -68,7 +70,7 @@ impl Verb {
             Self::Restore { file } => {
                 let backup = restore(client, console, &file).await?;
                 warn_of_old_members(client, console, &backup).await;
-                Ok(())
+                console.print(NEXT_STEP)
             }
         }
     }

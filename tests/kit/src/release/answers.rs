@@ -112,6 +112,17 @@ impl Answers {
 }
 
 impl Exchange {
+    /// The freeze of a restore and its confirmation move the revision of each object.
+    pub(super) fn forget_object_revisions(&mut self) {
+        let forget = |object: &mut Json| {
+            let fields = object.as_object_mut().filter(|it| it.contains_key("uid"));
+            drop(fields.and_then(|it| it.remove("revision")));
+        };
+        forget(&mut self.answer);
+        let items = self.answer.get_mut("items").and_then(Json::as_array_mut);
+        items.into_iter().flatten().for_each(forget);
+    }
+
     fn answer_is_in(&self, now: &Self, what: &str, hold: Hold, found: &mut Vec<String>) {
         let (mut then, mut now) = (self.answer.clone(), now.answer.clone());
         for answer in [&mut then, &mut now] {

@@ -2,7 +2,11 @@
 
 use kraken_types::{
     headers::JSON,
-    view::{BegunView, HealthView, LeaderView, MembershipView, ReadyView, cluster::ClusterView},
+    view::{
+        BegunView, HealthView, LeaderView, MembershipView, ReadyView,
+        cluster::{ClusterView, RestoreView},
+        write::Written,
+    },
 };
 use schemars::{Schema, SchemaGenerator, json_schema};
 
@@ -145,6 +149,24 @@ pub(super) const OPERATIONS: &[Operation] = &[
                 headers: REVISION_HEADERS,
                 ..made(&[content(JSON, of::<BegunView>)])
             }],
+        )
+    },
+    Operation {
+        fails: &[ANY, ASKED],
+        ..read(
+            "cluster.review",
+            Path("/v1/cluster/restore"),
+            "What the confirmation of a restore would change.",
+            &[told(&[content(JSON, of::<RestoreView>)])],
+        )
+    },
+    Operation {
+        fails: &[ANY, ASKED, SENT],
+        ..write(
+            "cluster.confirm",
+            (Verb::Post, Path("/v1/cluster/restore/confirm")),
+            "Lifts the freeze of a restore, and enables the restored credentials.",
+            &[made(&[content(JSON, of::<Written>)])],
         )
     },
     read(

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kraken_actors::quorum::{Member, QuorumStatus, Standings};
+use kraken_actors::quorum::{Consistency, Member, QuorumStatus, Standings, read};
 use kraken_engine::{
     fleet::Fleet,
     model::{
@@ -13,6 +13,7 @@ use kraken_engine::{
         time::Millis,
         upgrade::VERSION_PATH,
     },
+    store::Store,
 };
 use kraken_types::{time, view::cluster::Concern};
 use serde_json::{Value as Json, json};
@@ -46,7 +47,7 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
         body["mayRestart"] = json!(advice.may_restart);
         body["restartAdvice"] = json!(advice.text);
     }
-    let concerns = concerns(api);
+    let concerns = concerns(api).await;
     if !concerns.is_empty() {
         body["concerns"] = json!(concerns);
     }
@@ -70,7 +71,7 @@ pub(super) async fn show(mut call: Call) -> Result<Response, Problem> {
     Ok(with_revision(reply::json(&body)?, status.revision))
 }
 
-fn concerns(api: &Api) -> Vec<Concern> {
+async fn concerns(api: &Api) -> Vec<Concern> {
     let (node, missing) = (&api.node, api.images.missing());
     let backups = backup_metrics::failure().map(|why| Concern {
         message: format!("the scheduled backups of {node} fail: {why}"),
@@ -84,7 +85,12 @@ fn concerns(api: &Api) -> Vec<Concern> {
         fix: "copy `blobs` from an old data folder, or add the images and apply the site again"
             .to_owned(),
     });
-    backups.into_iter().chain(blobs).collect()
+    let is_pending = read(&*api.quorum, Consistency::Stale, Store::awaits_confirmation).await;
+    let restore = is_pending.is_ok_and(|it| it).then(|| Concern {
+        message: "the cluster was restored, and no admin has confirmed that yet".to_owned(),
+        fix: "run `kraken cluster confirm` as root on a member".to_owned(),
+    });
+    restore.into_iter().chain(backups).chain(blobs).collect()
 }
 
 /// The versions of Kraken that the members have reported.

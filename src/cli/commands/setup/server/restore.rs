@@ -21,6 +21,8 @@ const WITHOUT_KEY: &str =
     "without the key, see \"Keys after a restore\" in the manual; all secrets are then lost";
 const AGENTS: &str = "Agents and logins keep their keys, and return when a member has an address \
     that they know.\nOtherwise give them the new one: `kraken setup server` prints the commands.";
+const CONFIRM: &str = "The cluster is frozen, and its restored tokens and logins are disabled. \
+    When the agents are back, run this as root here:\n\n  kraken cluster confirm";
 
 fn restoring_file() -> PathBuf {
     Role::Server.data_folder().join(RESTORING)
@@ -116,7 +118,7 @@ impl Restore {
             invitation::for_former_members(&client, &cluster, &self.backup.members).await?;
         let mut parts = Vec::from_iter(former);
         parts.push(invitation::for_members(&client, &cluster).await?);
-        parts.push(AGENTS.to_owned());
+        parts.extend([AGENTS, CONFIRM].map(str::to_owned));
         console.print(report(&cluster, parts))?;
         Ok(fs::remove_file(restoring_file()).context("cannot write to the data folder")?)
     }
