@@ -112,6 +112,18 @@ pub enum Problem {
     /// A precondition of the request does not hold.
     #[error("{0}; read it again and repeat the change")]
     PreconditionFailed(String),
+    /// The body was read from an object that has changed since.
+    #[error(
+        "{0}, so nothing was changed; read it again and repeat the change, or remove `revision` \
+         and `uid` to overwrite it"
+    )]
+    Conflict(String),
+    /// The request id belongs to another request.
+    #[error(
+        "this Kraken-Request-Id was used with another method, path, query, precondition or body, \
+         so nothing was changed; give each request its own id"
+    )]
+    RequestIdReused,
     /// Cfg has moved since the plan was made.
     #[error("Cfg is at revision {found}, not at {expected}; review the plan again")]
     BaseMoved {
@@ -173,6 +185,14 @@ pub enum Problem {
         /// The oldest from which a watch can be resumed.
         oldest: u64,
     },
+    /// A watch cannot go on from a position, for another reason than its age.
+    #[error("{why}; list again and watch from there")]
+    CannotResume {
+        /// Why not.
+        why: String,
+        /// The present revision, from which a watch can begin.
+        oldest: u64,
+    },
     /// A change of the quorum was refused.
     #[error("{0}")]
     ClusterRefused(String),
@@ -232,6 +252,8 @@ impl Problem {
             Self::Deleting(_) => "deleting",
             Self::HasGuest(_) => "has_guest",
             Self::PreconditionFailed(_) => "precondition_failed",
+            Self::Conflict(_) => "conflict",
+            Self::RequestIdReused => "request_id_reused",
             Self::BaseMoved { .. } => "base_moved",
             Self::InUse { .. } => "in_use",
             Self::BuiltIn(_) => "built_in",
@@ -243,7 +265,7 @@ impl Problem {
             Self::TlsRequired => "tls_required",
             Self::TooManyLogins => "too_many_logins",
             Self::SecurityRefused(_) => "security_refused",
-            Self::Gone { .. } => "gone",
+            Self::Gone { .. } | Self::CannotResume { .. } => "gone",
             Self::ClusterRefused(_) => "cluster_refused",
             Self::BadBackup(_) => "bad_backup",
             Self::StaleTerm(_) => "stale_term",
@@ -273,6 +295,8 @@ impl Problem {
             Self::UnsupportedMediaType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::BodyTooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
             Self::Exists(_)
+            | Self::Conflict(_)
+            | Self::RequestIdReused
             | Self::Deleting(_)
             | Self::HasGuest(_)
             | Self::InUse { .. }
@@ -281,7 +305,7 @@ impl Problem {
             | Self::ClusterRefused(_)
             | Self::StaleTerm(_)
             | Self::SecurityRefused(_) => StatusCode::CONFLICT,
-            Self::Gone { .. } => StatusCode::GONE,
+            Self::Gone { .. } | Self::CannotResume { .. } => StatusCode::GONE,
             Self::PreconditionFailed(_) | Self::BaseMoved { .. } => StatusCode::PRECONDITION_FAILED,
             Self::BodyTooLarge { .. } | Self::TooMany { .. } | Self::OverLimit(_) => {
                 StatusCode::PAYLOAD_TOO_LARGE
@@ -315,6 +339,8 @@ impl Problem {
             Self::Deleting(_) => "Being deleted",
             Self::HasGuest(_) => "Hosts what must never run twice",
             Self::PreconditionFailed(_) => "Precondition does not hold",
+            Self::Conflict(_) => "Changed since it was read",
+            Self::RequestIdReused => "Request id already used",
             Self::BaseMoved { .. } => "Cfg has moved",
             Self::InUse { .. } => "In use",
             Self::BuiltIn(_) => "Part of the release",
@@ -326,7 +352,7 @@ impl Problem {
             Self::TlsRequired => "TLS required",
             Self::TooManyLogins => "Too many logins",
             Self::SecurityRefused(_) => "Change of security refused",
-            Self::Gone { .. } => "No longer held",
+            Self::Gone { .. } | Self::CannotResume { .. } => "No longer held",
             Self::ClusterRefused(_) => "Change of the quorum refused",
             Self::BadBackup(_) => "No whole backup",
             Self::StaleTerm(_) => "Older term",
@@ -366,7 +392,7 @@ impl Problem {
         if let Self::Exists(objects) = self {
             body.insert("exists".to_owned(), json!(objects));
         }
-        if let Self::Gone { oldest, .. } = self {
+        if let Self::Gone { oldest, .. } | Self::CannotResume { oldest, .. } = self {
             body.insert("oldest".to_owned(), (*oldest).into());
         }
         Value::Object(body)

@@ -50,6 +50,7 @@ mod quorum;
 mod predecessors;
 #[path = "../../benches/reaction/measure.rs"]
 mod reaction;
+mod refusals;
 mod relays;
 mod releases;
 mod reload;

@@ -131,7 +131,8 @@ async fn what_many_writes_have_piled_up_is_bounded_in_objects_and_responses() ->
     let page = expect(&edge, "GET /v1/nodes?selector=a&fields=name", "", 200).await?;
     assert_eq!(page["continue"], "node/n4");
     expect(&edge, &format!("GET /v1/diff?from={}", first["revision"]), "", 413).await?;
-    let ops = (1..=10).map(|it| json!({ "op": "put", "kind": "node", "name": format!("n{it}") }));
+    let clear = |it| json!({ "op": "put", "kind": "node", "name": format!("n{it}"), "cfg": {} });
+    let ops = (1..=10).map(clear);
     let clear = json!({ "ops": ops.collect::<Json>() }).to_string();
     expect(&edge, "POST /v1/txn?dryRun=plan", &clear, 413).await?;
     cluster.pass()

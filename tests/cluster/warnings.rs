@@ -45,7 +45,7 @@ async fn removals_are_named_and_a_removed_service_is_reported_until_it_stops() -
     }
     shell.says("kraken wait n1; kraken why n1", "still running, unsupervised: web").await?;
     quiet(&shell, "kraken set n1 services/web/state=STOP; kraken wait n1; kraken why n1").await?;
-    shell.says("kraken set n1 servces/web-", "unsetting /servces/web has no effect").await?;
+    shell.fails("kraken set n1 servces/web-", "no extension declares").await?;
 
     let declare = |path| {
         apply(&format!("{{kind: extension, name: site, paths: [{{path: {path}, type: text}}]}}"))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::Store;
 use crate::model::{
     command::{Outcome, RequestId},
     id::{Revision, Uid},
@@ -145,6 +146,14 @@ impl Requests {
     /// What is kept, oldest first.
     pub(super) fn kept(&self) -> impl ExactSizeIterator<Item = &CachedOutcome> {
         self.order.iter()
+    }
+}
+
+impl Store {
+    /// The remembered requests whose ids begin with a prefix.
+    pub fn requests_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let later = self.requests.places.range(RequestId(prefix.into())..);
+        later.map(|(request, _)| &*request.0).take_while(move |id| id.starts_with(prefix))
     }
 }
 

@@ -16,9 +16,8 @@ use kraken_engine::{
         command::Op,
         expression,
         footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
-        id::Name,
+        id::{Name, Revision},
         manifest::NODE_KIND,
-        nearest::nearest,
         object::{Labels, ObjectRef, OnDelete},
         path::Path,
         state::State,
@@ -37,7 +36,7 @@ use crate::{
         tree::{Node, Tree},
         trees,
     },
-    validation::{Sense, check_key, check_stray_digits},
+    validation::{Sense, check_key, check_stray_digits, names::unknown_kind},
 };
 
 /// Most documents of one body.
@@ -59,6 +58,18 @@ pub(crate) const READ_ONLY_KEYS: [&str; 13] = [
     "dscAgeMs",
     "data",
 ];
+
+/// The key that marks a response from which desired state was left out.
+pub const PARTIAL_KEY: &str = "partial";
+
+/// The version of an object from which a manifest was made, as far as the manifest says.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Version {
+    /// Its `revision`.
+    pub revision: Option<Revision>,
+    /// Its `uid`.
+    pub uid: Option<String>,
+}
 
 /// What a manifest leaves out and its route says.
 #[derive(Debug, Clone, Default)]
@@ -92,6 +103,10 @@ pub struct Document {
     pub on_delete: Option<OnDelete>,
     /// What is asked of them.
     pub cfg: State,
+    /// Whether it has the key `cfg`.
+    pub has_cfg: bool,
+    /// The version that it was made from, if it names one.
+    pub version: Option<Version>,
     /// How each path of `cfg` was typed.
     pub typed: BTreeMap<Path, Typed>,
     /// Paths at which nothing stands: fine above others, and a mistake where a value belongs.
@@ -220,14 +235,6 @@ impl Footprint for Document {
         let empty: usize = self.empty.keys().map(Path::footprint).sum();
         self.names.len() * (OBJECT_BYTES + self.labels.footprint() + self.cfg.footprint() + empty)
     }
-}
-
-/// What is said of a kind that nobody declares.
-fn unknown_kind(catalog: &Catalog, kind: &Name) -> String {
-    let kinds = catalog.kinds().map(|(kind, _)| kind.as_str());
-    let near = nearest(kind.as_str(), kinds.chain(declaration::KINDS));
-    let hint = near.map_or_else(String::new, |near| format!(" (did you mean {near}?)"));
-    format!("no extension declares objects of kind {kind}{hint}")
 }
 
 /// Reads manifests.

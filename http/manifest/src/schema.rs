@@ -103,7 +103,11 @@ fn manifest(kind: &Name, namespace: Option<bool>) -> Json {
         required.extend(is_required.then_some("namespace"));
     }
     for key in READ_ONLY_KEYS {
-        keys[key] = json!({ "description": "Written by the server, and ignored here." });
+        let text = match key {
+            "revision" | "uid" => "Written by the server. The object must still have this value.",
+            _ => "Written by the server, and ignored here.",
+        };
+        keys[key] = json!({ "description": text });
     }
     json!({ "properties": keys, "required": required, "additionalProperties": false })
 }

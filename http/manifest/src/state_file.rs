@@ -100,7 +100,10 @@ impl Document {
             manifest["cfg"][path.as_str()] = Json::Null;
         }
         let owner = self.owner.as_ref().map(reference);
+        let version = self.version.clone().unwrap_or_default();
         for (key, value) in [
+            ("revision", version.revision.map(|it| json!(it.get()))),
+            ("uid", version.uid.map(Json::from)),
             ("namespace", self.namespace.as_ref().map(|name| json!(name))),
             ("labels", self.labels.as_ref().map(|labels| json!(labels))),
             ("owner", owner.map(Json::from)),

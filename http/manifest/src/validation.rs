@@ -1,7 +1,8 @@
 //! What can be meant, of all that the types of paths let through. The store takes more: it has to
 //! decide alike in every release, and this may grow.
 
-pub(crate) mod shapes;
+pub(crate) mod names;
+mod shapes;
 pub mod values;
 
 use kraken_engine::{

@@ -1,5 +1,7 @@
 //! One request, as handlers see it: its query, its headers, and ways to read and to propose.
 
+mod request_id;
+
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -7,21 +9,20 @@ use futures_util::{Stream, StreamExt};
 use kraken_actors::quorum::{Consistency, read};
 use kraken_engine::{
     model::{
-        command::{Command, Outcome, Proposal, Refusal, RequestId},
+        command::{Command, Outcome, Proposal, Refusal},
         id::{Epoch, Revision, Term},
         security::{Proof, Security, Verb, View},
         span::Micros,
     },
     store::{Store, may_change_files},
 };
-use kraken_types::headers::{AUTHOR_HEADER, REQUEST_HEADER, TRACEPARENT_HEADER};
+use kraken_types::headers::{AUTHOR_HEADER, TRACEPARENT_HEADER};
 use warp::{
     Filter, Rejection,
     filters::BoxedFilter,
     http::{HeaderMap, Method, header},
     path::FullPath,
 };
-use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     Shared,
@@ -54,8 +55,10 @@ pub(crate) struct Call {
     pub(crate) query: Query,
     /// Which of several writes of the request is made: each has an id of its own.
     pub(crate) part: &'static str,
-    /// Its method and path: the same id means another request elsewhere.
+    /// Its method and path.
     pub(crate) line: String,
+    /// A hash of all that it asks for, if it has a request id.
+    fingerprint: Option<u64>,
     /// What its path names, in order.
     pub(crate) names: Vec<String>,
     /// When it came.
@@ -203,6 +206,7 @@ impl Call {
             command,
         };
         self.judge_first(&proposal).await?;
+        self.check_request_id().await?;
         let proposed = api.clock.micros();
         let proposing = api.quorum.propose(proposal);
         match tokio::time::timeout(self.shared.limits.quorum_timeout, proposing).await {
@@ -251,28 +255,9 @@ impl Call {
         }
     }
 
-    /// What came of this request when it was made before, by its id: whoever lost the answer asks
-    /// again, and finds what it expected moved by itself.
-    pub(crate) async fn earlier(&self) -> Result<Option<Done>, Problem> {
-        let Some(request) = self.request_id()? else { return Ok(None) };
-        let answer = |store: &Store| store.answer(&request);
-        let answer = self.read(Consistency::Linearizable, answer).await?;
-        answer.map(|outcome| self.done(&outcome)).transpose()
-    }
-
     fn author(&self) -> Result<String, Problem> {
         let author = self.header(AUTHOR_HEADER, AUTHOR_BYTES_MAX)?;
         Ok(self.caller.author(author, self.shared.api.registrar.tls().mode()))
-    }
-
-    fn request_id(&self) -> Result<Option<RequestId>, Problem> {
-        let Some(id) = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)? else { return Ok(None) };
-        // Nobody gets the answer that another was given.
-        let by = &self.caller.by;
-        let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
-        let whose = if is_shared { String::new() } else { format!("\n{}", by.subject) };
-        let whole = format!("{id}\n{}\n{}{whose}", self.part, self.line);
-        Ok(Some(RequestId(format!("{:032x}", xxh3_128(whole.as_bytes())).into())))
     }
 
     /// The text of a header; `None` where it is absent or empty.
@@ -351,7 +336,7 @@ impl Call {
 
     /// Collects the body of a write within its limits, whether or not it says its length before.
     pub(crate) async fn collect<B: Buf>(
-        &self,
+        &mut self,
         body: impl Stream<Item = Result<B, warp::Error>>,
         from: Origin,
     ) -> Result<Bytes, Problem> {
@@ -372,6 +357,7 @@ impl Call {
         let body = tokio::time::timeout(limits.body_timeout, gather(body, limit, &mut room)).await;
         let slow = |_| Problem::BodyTooSlow { limit_s: seconds(limits.body_timeout) };
         let body = body.map_err(slow)??.ok_or(too_large)?;
+        self.fingerprint = self.fingerprint.map(|head| request_id::with_body(head, &body));
         self.admit_body(&body).await.map(|()| body)
     }
 
@@ -432,6 +418,7 @@ pub(crate) fn call(shared: &Arc<Shared>) -> BoxedFilter<(Call,)> {
                 let query = Query::new(pairs).map_err(warp::reject::custom)?;
                 let came = shared.api.clock.micros();
                 let names = Vec::new();
+                let fingerprint = request_id::fingerprint(&line, &query, &headers);
                 Ok::<_, Rejection>(Call {
                     shared,
                     caller,
@@ -439,6 +426,7 @@ pub(crate) fn call(shared: &Arc<Shared>) -> BoxedFilter<(Call,)> {
                     query,
                     part: "",
                     line,
+                    fingerprint,
                     names,
                     came,
                     turn: Turn::new(),
@@ -461,7 +449,7 @@ pub(crate) enum Origin {
 pub(crate) fn call_with_body(shared: &Arc<Shared>) -> BoxedFilter<(Call, Bytes)> {
     call(shared)
         .and(warp::body::stream())
-        .and_then(move |call: Call, body| async move {
+        .and_then(move |mut call: Call, body| async move {
             match call.collect(body, Origin::Any).await {
                 Ok(bytes) => Ok((call, bytes)),
                 Err(problem) => Err(warp::reject::custom(problem)),

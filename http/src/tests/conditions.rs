@@ -186,10 +186,11 @@ async fn fields_choose_what_is_shown_of_each_object() {
         "cfg": { "services": { "web": { "state": "RUN" } } },
         "dsc": { "physState": "POWER_OFF" },
         "labels": { "rack": "r1" },
+        "partial": true,
     });
     assert_eq!(Json::Object(node), expected);
     let (_, one) = ask(&client, call("GET", "/v1/nodes/n1?fields=labels", &Json::Null)).await;
-    assert_eq!(one.as_object().unwrap().len(), 5, "{one}");
+    assert_eq!(one.as_object().unwrap().len(), 6, "{one}");
     let (_, merged) =
         ask(&client, call("GET", "/v1/nodes/n1?fields=state&view=merged", &Json::Null)).await;
     assert_eq!(merged["state"]["physState"], "POWER_OFF");

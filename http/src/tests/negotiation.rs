@@ -103,7 +103,7 @@ async fn a_body_of_a_type_or_in_a_coding_that_is_not_read_is_refused() {
         (("PATCH /v1/nodes/n1", ("content-encoding", "gzip")), 415),
         (("PATCH /v1/nodes/n1", ("content-encoding", "identity")), 200),
         (("POST /v1/txn", ("content-type", "application/yaml")), 415),
-        (("DELETE /v1/nodes/n4", ("content-type", "image/png")), 202),
+        (("DELETE /v1/nodes/n4", ("content-type", "image/png")), 400),
     ] {
         let said = exchange(&fixture, line, &[header], r#"{"slots": 2}"#).await;
         assert_eq!(said.status, status, "{line} {header:?}: {said:?}");

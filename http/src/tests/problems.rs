@@ -43,7 +43,7 @@ async fn every_code_comes_with_its_status() {
         ("PATCH", "/v1/nodes/n1", json!({ "temperature": 20 }), 422, "invalid"),
         ("PATCH", "/v1/nodes/n1", json!({ "colour": "red" }), 422, "invalid"),
         ("POST", "/v1/nodes", json!({ "name": "n9", "cfg": { "slots": -1 } }), 422, "invalid"),
-        ("PUT", "/v1/nodes/n1", json!({ "owner": "n1" }), 422, "invalid"),
+        ("PUT", "/v1/nodes/n1", json!({ "owner": "n1", "cfg": {} }), 422, "invalid"),
         ("GET", "/v1/nodes/n9", nothing.clone(), 404, "no_such_object"),
         ("PATCH", "/v1/nodes/n9", off.clone(), 404, "no_such_object"),
         ("DELETE", "/v1/nodes/n9", nothing.clone(), 404, "no_such_object"),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use kraken_engine::model::nearest::nearest;
+use kraken_manifest::document::PARTIAL_KEY;
 use kraken_types::view::{ObjectView, Shown};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -122,7 +123,14 @@ impl Fields {
                 Some(paths) => Some((member, part(&value, paths))),
             }
         };
-        whole.into_iter().filter_map(pick).collect()
+        let mark = self.is_partial().then(|| (PARTIAL_KEY.to_owned(), Json::Bool(true)));
+        whole.into_iter().filter_map(pick).chain(mark).collect()
+    }
+
+    /// Whether writing the result back would remove values. Omitted labels stay as they are.
+    fn is_partial(&self) -> bool {
+        let is_cut = |field: &str| self.0.get(field).is_some_and(|paths| !paths.is_empty());
+        !self.has("cfg") || is_cut("cfg") || is_cut("labels")
     }
 }
 
@@ -232,6 +240,7 @@ mod tests {
             for member in IDENTITY {
                 assert!(shown.remove(member).is_some(), "{fields}: {member}");
             }
+            assert_eq!(shown.remove(PARTIAL_KEY), Some(json!(true)), "{fields}");
             assert_eq!(Json::Object(shown), expected, "{fields}");
         }
     }
@@ -271,6 +280,7 @@ mod tests {
         let form = schemars::schema_for!(ObjectView).to_value();
         let mut known: Vec<&str> = MEMBERS.iter().map(|(member, _)| *member).collect();
         let members = form["properties"].as_object().unwrap();
+        known.push(PARTIAL_KEY);
         known.sort_unstable();
         assert_eq!(members.keys().map(String::as_str).collect::<Vec<_>>(), known);
     }

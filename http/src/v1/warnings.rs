@@ -66,7 +66,6 @@ const WRITE_SOURCES: &[fn(&Write<'_>, &mut Report)] = &[
     policies::bypassed,
     quorum::disrupted,
     network::readdressed,
-    removals::unknown,
     removals::redeclared,
     removals::omitted,
     removals::left_behind,

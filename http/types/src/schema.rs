@@ -19,7 +19,8 @@ pub(crate) enum OnDelete {
 }
 
 /// One manifest: an object, or objects that are to be alike. What a server answered of an object
-/// is one too: what only a server writes is passed over.
+/// is one too, unless it is `partial` or has no `cfg`. Its `revision` and `uid` must still be the
+/// object's; other keys that only a server writes are ignored.
 #[derive(JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {

@@ -121,6 +121,9 @@ pub struct ObjectView {
     /// How long ago this member last heard something of it, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dsc_age_ms: Option<u64>,
+    /// Whether `fields` has left out desired state. A write refuses such an object as its body.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
 /// Who froze an object.
@@ -231,6 +234,7 @@ impl ObjectView {
             dsc_age_ms: (shown != Shown::Cfg && keeps("dscAgeMs", ""))
                 .then(|| seen.age_ms())
                 .flatten(),
+            partial: false,
         }
     }
 }

@@ -101,6 +101,15 @@ impl Document {
             (None, Some(_)) => self.owner.clone_from(&other.owner),
             (_, None) | (Some(_), Some(_)) => {}
         }
+        match (&self.version, &other.version) {
+            (Some(held), Some(version)) if held != version => {
+                let why = format!("with another revision or uid in line {}", self.place.line);
+                faults.push(fault("revision".to_owned(), other.place, why));
+            }
+            (None, Some(_)) => self.version.clone_from(&other.version),
+            (_, None) | (Some(_), Some(_)) => {}
+        }
+        self.has_cfg |= other.has_cfg;
         self.on_delete = other.on_delete.or(self.on_delete);
         for (path, value) in other.cfg.iter() {
             let Some(typed) = other.typed.get(path) else { continue };

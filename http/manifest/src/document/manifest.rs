@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kraken_engine::model::{
     data,
-    id::Name,
+    id::{Name, Revision},
     inherit::PROFILE_KIND,
     manifest::NODE_KIND,
     nearest::nearest,
@@ -17,7 +17,8 @@ use kraken_engine::model::{
 use kraken_types::problem::{FAULTS_MAX, Fault};
 
 use super::{
-    Defaults, Document, READ_ONLY_KEYS, Typed, is_old_list, parse_reference, variables::Reading,
+    Defaults, Document, PARTIAL_KEY, READ_ONLY_KEYS, Typed, Version, is_old_list, parse_reference,
+    variables::Reading,
 };
 use crate::{
     declaration,
@@ -118,6 +119,10 @@ fn unknown(key: &str) -> String {
     }
 }
 
+fn has_value(tree: &Tree) -> bool {
+    !matches!(tree.node, Node::Empty | Node::Null)
+}
+
 impl Reader<'_> {
     fn fault(&mut self, place: Place, key: impl ToString, why: impl ToString) {
         if self.faults.len() < FAULTS_MAX {
@@ -148,9 +153,14 @@ impl Reader<'_> {
         let mut found: BTreeMap<String, Tree> = BTreeMap::new();
         let before = self.faults.len();
         for (key, value) in entries {
-            if KEYS.contains(&key.text.as_str()) {
+            if KEYS.contains(&key.text.as_str()) || READ_ONLY_KEYS.contains(&key.text.as_str()) {
                 found.insert(key.text, value);
-            } else if !READ_ONLY_KEYS.contains(&key.text.as_str()) {
+            } else if key.text == PARTIAL_KEY {
+                let why = "this is only a part of an object, and writing it would remove the \
+                           rest; read the object without `fields`, or use PATCH or kraken label";
+                self.fault(key.place, PARTIAL_KEY, why);
+                return None;
+            } else {
                 self.fault(key.place, &key.text, unknown(&key.text));
             }
         }
@@ -181,6 +191,15 @@ impl Reader<'_> {
         if let (Some(_), None) = (on_delete, &owner) {
             self.fault(place, "onDelete", "it needs an owner: set owner as well");
         }
+        let has_cfg = found.get("cfg").is_some_and(has_value);
+        if !has_cfg && let Some(key) = READ_ONLY_KEYS.iter().find(|it| found.contains_key(**it)) {
+            let why = format!(
+                "it is missing, and `{key}` shows that this is a response: writing it would remove \
+                 all desired state; read the object with view=cfg, or write `cfg: {{}}`"
+            );
+            self.fault(place, "cfg", why);
+        }
+        let version = self.version(&found);
         let mut asked = TypedSpec::default();
         if let Some(tree) = found.remove("cfg") {
             asked.variables = match kind.as_ref().map(Name::as_str) {
@@ -208,6 +227,8 @@ impl Reader<'_> {
             owner,
             on_delete,
             cfg,
+            has_cfg,
+            version,
             typed,
             empty,
             null,
@@ -215,9 +236,27 @@ impl Reader<'_> {
         })
     }
 
+    fn version(&mut self, found: &BTreeMap<String, Tree>) -> Option<Version> {
+        let given = |key: &str| found.get(key).filter(|tree| has_value(tree));
+        let mut version = Version::default();
+        if let Some(tree) = given("revision") {
+            version.revision = tree.text().and_then(|it| it.parse().ok()).map(Revision::new);
+            if version.revision.is_none() {
+                self.fault(tree.place, "revision", "it must be the number that a read returned");
+            }
+        }
+        if let Some(tree) = given("uid") {
+            version.uid = tree.text().map(str::to_owned);
+            if version.uid.is_none() {
+                self.fault(tree.place, "uid", "it must be the string that a read returned");
+            }
+        }
+        (version != Version::default()).then_some(version)
+    }
+
     /// A name that the route may say too.
     fn name(&mut self, tree: Option<Tree>, key: &str, default: Option<&Name>) -> Option<Name> {
-        let Some(tree) = tree.filter(|tree| !matches!(tree.node, Node::Empty | Node::Null)) else {
+        let Some(tree) = tree.filter(has_value) else {
             return default.cloned();
         };
         let place = tree.place;

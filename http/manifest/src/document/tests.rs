@@ -112,7 +112,9 @@ fn a_route_may_say_kind_and_name_and_is_not_contradicted() {
 
 #[test]
 fn what_a_server_answers_is_a_manifest() {
-    let list = "items: [{kind: node, name: n1, uid: x, dsc: {a: 1}, status: null}]\nrevision: 3\n";
+    let list = "items: [{kind: node, name: n1, uid: x, cfg: {}, dsc: {a: 1}, status: null}]\n\
+                revision: 3\n";
+    assert!(read(list.replace("cfg: {}, ", "").as_bytes(), &Defaults::default()).is_err());
     let documents = read(list.as_bytes(), &Defaults::default()).unwrap();
     assert_eq!(documents.len(), 1);
     assert!(documents[0].cfg.is_empty());

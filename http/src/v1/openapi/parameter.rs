@@ -256,8 +256,12 @@ pub(super) const TYPED: Parameter = Parameter::query(
     Form::Flag,
     "Parses the strings in the patch according to the types of their paths.",
 );
-pub(super) const FROM: Parameter =
-    Parameter::query("from", Form::Number, "The revision after which the stream begins.");
+pub(super) const FROM: Parameter = Parameter::query(
+    "from",
+    Form::Text,
+    "Where the stream begins: the `revision` of a list, or the `resume` of the last line received.",
+)
+.like("42");
 pub(super) const BLOB_FROM: Parameter =
     Parameter::query("from", Form::Number, "The offset of the chunk, in bytes.").called("blobFrom");
 pub(super) const BLOB_AT: Parameter =
@@ -335,7 +339,8 @@ pub(super) const AUTHOR: Parameter = Parameter::header(
 pub(super) const REQUEST_ID: Parameter = Parameter::header(
     REQUEST_HEADER,
     Form::Short(REQUEST_BYTES_MAX),
-    "An idempotency key: the request is executed once, however often it is sent.",
+    "An idempotency key: the request is executed once, however often it is sent. Another request \
+     with the same key is refused.",
 );
 pub(super) const LAST_EVENT_ID: Parameter = Parameter::header(
     "Last-Event-ID",

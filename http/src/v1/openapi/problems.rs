@@ -30,6 +30,8 @@ pub(crate) fn every() -> Vec<Problem> {
         Problem::Deleting(text()),
         Problem::HasGuest(text()),
         Problem::PreconditionFailed(text()),
+        Problem::Conflict(text()),
+        Problem::RequestIdReused,
         Problem::BaseMoved { expected: 0, found: 0 },
         Problem::InUse { text: text(), faults: Vec::new(), more: 0 },
         Problem::BuiltIn(text()),

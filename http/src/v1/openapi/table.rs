@@ -12,6 +12,7 @@ mod upgrade;
 
 use std::collections::BTreeSet;
 
+use kraken_types::headers::REQUEST_HEADER;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 pub(crate) use self::quorum::SCHEMA_JSON;
@@ -128,6 +129,7 @@ pub(super) const WRITTEN: &[&str] = &[
     "invalid",
     "no_such_object",
     "exists",
+    "conflict",
     "deleting",
     "has_guest",
     "in_use",
@@ -275,7 +277,10 @@ impl Operation {
 
     /// The codes of its problems.
     pub(crate) fn codes(&self) -> impl Iterator<Item = &'static str> + use<> {
-        self.fails.iter().copied().flatten().copied()
+        let has_id = self.takes.iter().any(|it| it.name == REQUEST_HEADER);
+        let implied = [(self.verb != Verb::Get, "bad_body"), (has_id, "request_id_reused")];
+        let implied = implied.into_iter().filter_map(|(applies, code)| applies.then_some(code));
+        self.fails.iter().copied().flatten().copied().chain(implied)
     }
 }
 

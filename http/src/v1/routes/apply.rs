@@ -11,6 +11,7 @@ use kraken_engine::{
         command::{OPS_MAX, Txn},
         footprint::EXPANDED_BYTES_MAX,
     },
+    plan::catalog::Catalog,
     store::Store,
 };
 use kraken_manifest::{
@@ -30,7 +31,7 @@ use super::{
     handlers::Handlers,
     modules::{declare, vet},
     objects::puts_within,
-    write::WriteOptions,
+    write::{Basis, WriteOptions},
 };
 use crate::{
     problem::Problem,
@@ -60,6 +61,8 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     if sources.is_empty() || sets.deletes() {
         if !sets.deletes() {
             check(&call, &mut documents).await?;
+        } else if sources.is_empty() {
+            check_kinds(&call, &documents).await?;
         }
         options.warnings.extend(sources.iter().map(|it| {
             format!("module {} stays declared; see `kraken module`", it.manifest.module)
@@ -68,26 +71,18 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         for document in &mut documents {
             document.default_namespace(&catalog);
         }
-        let txn = txn(documents, options.is_dry()).await?;
+        let txn = txn(documents, &mut options).await?;
         let txn = sets.adjust(&call, txn, &mut options.warnings).await?;
         return options.write(&call, txn, StatusCode::OK).await;
     }
     let catalog = vet(&call, &sources).await?;
-    let store = Box::new(call.read(Consistency::Stale, Store::clone).await?);
-    let sense = Sense { catalog: &catalog, meaning: call.shared.api.meaning, store: Some(&store) };
-    for document in &mut documents {
-        document.default_namespace(&catalog);
-        document.add_implied(Some(&catalog));
-    }
-    let faults = faults(sense, &documents);
-    if !faults.is_empty() {
-        return Err(Problem::Invalid(faults));
-    }
-    let txn = txn(documents, options.is_dry()).await?;
+    check_against(&call, &catalog, &mut documents).await?;
+    let txn = txn(documents, &mut options).await?;
     let mut txn = sets.adjust(&call, txn, &mut options.warnings).await?;
     let modules = declarations(sources)?;
     let manifests = &modules.manifests;
     if options.is_dry() {
+        options.basis.check(&call, &txn).await?;
         return options.plan(&call, modules, txn).await;
     }
     // Of a request that comes again nobody knows what was new the first time.
@@ -97,6 +92,7 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         return options.written(done, StatusCode::OK);
     }
     call.part = "";
+    options.basis.check(&call, &txn).await?;
     options.pin(&call, &mut txn).await?;
     if call.earlier().await?.is_none() {
         let news = |store: &Store| Declares::of(store, manifests);
@@ -112,13 +108,32 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     options.write(&call, txn, StatusCode::OK).await
 }
 
+/// Completes and checks documents by a catalog that has the declarations of the same request.
+async fn check_against(
+    call: &Call,
+    catalog: &Catalog,
+    documents: &mut [Document],
+) -> Result<(), Problem> {
+    let store = Box::new(call.read(Consistency::Stale, Store::clone).await?);
+    let sense = Sense { catalog, meaning: call.shared.api.meaning, store: Some(&store) };
+    for document in &mut *documents {
+        document.default_namespace(catalog);
+        document.add_implied(Some(catalog));
+    }
+    let faults = faults(sense, documents);
+    if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults)) }
+}
+
 /// The part of a request that writes objects, after declarations.
 const OBJECTS: &str = " objects";
 
 /// What writes the objects of documents. More can be planned than can be written at once.
-async fn txn(documents: Vec<Document>, is_dry: bool) -> Result<Txn, Problem> {
-    let limit = if is_dry { CHANGE_OPS_MAX } else { OPS_MAX };
-    let ops = offload(move || puts_within(&documents, limit)).await??;
+async fn txn(documents: Vec<Document>, options: &mut WriteOptions) -> Result<Txn, Problem> {
+    let limit = if options.is_dry() { CHANGE_OPS_MAX } else { OPS_MAX };
+    let read =
+        move || puts_within(&documents, limit).map(|it| (it, Basis::of_manifests(&documents)));
+    let (ops, basis) = offload(read).await??;
+    options.basis = basis;
     Ok(Txn { preconditions: Vec::new(), ops, note: None })
 }
 
@@ -141,6 +156,12 @@ pub(super) async fn check(call: &Call, documents: &mut [Document]) -> Result<(),
         }
     }
     judge(call, |sense| faults(sense, documents)).await
+}
+
+/// Refuses manifests of kinds that are not declared.
+async fn check_kinds(call: &Call, documents: &[Document]) -> Result<(), Problem> {
+    judge(call, |sense| Vec::from_iter(documents.iter().find_map(|it| sense.kind_fault(&it.kind))))
+        .await
 }
 
 /// Refuses what is found wrong with what is declared now.

@@ -35,6 +35,8 @@ struct Input {
     socket: Option<Ws>,
     call: Call,
     body: Body,
+    /// Whether the route reads a body.
+    takes_body: bool,
 }
 
 /// What answers the requests of each route.
@@ -61,8 +63,11 @@ impl Handlers {
     ) where
         F: Future<Output = Answer> + Send + 'static,
     {
-        let whole = move |Input { call, body, .. }| async move {
+        let whole = move |Input { mut call, body, takes_body, .. }| async move {
             let body = call.collect(body, Origin::Ours).await?;
+            if !takes_body && !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
+                return Err(Problem::body("this route takes no body; give options in the query"));
+            }
             // The body may have taken long, and apply does not know when a login began.
             if call.caller.lasts.is_some() {
                 call.rights(&call.shared.api.registrar.tls().registry())?;
@@ -113,7 +118,8 @@ impl Handlers {
                 let is_redacted = call.caller.by.proof != Proof::Owner
                     && Need::of(operation.name) == Need::Objects;
                 let reader = is_redacted.then(|| (call.shared.clone(), call.caller.clone()));
-                let answer = handler.map(|handler| handler(Input { socket, call, body }));
+                let input = Input { socket, call, body, takes_body: operation.body.is_some() };
+                let answer = handler.map(|handler| handler(input));
                 async move {
                     let none = || Problem::NoSuchRoute(operation.name.to_owned());
                     let answer = match answer {

@@ -35,7 +35,7 @@ use super::{
     family::Family,
     handlers::Handlers,
     history::Time,
-    write::{WriteOptions, matched},
+    write::{Assumption, WriteOptions, matched},
 };
 use crate::{
     problem::Problem,
@@ -262,7 +262,7 @@ fn check_count(documents: &[Document], limit: usize) -> Result<(), Problem> {
 
 async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let (family, name) = Family::with_object(&call)?;
-    let options = WriteOptions::take(&mut call)?;
+    let mut options = WriteOptions::take(&mut call)?;
     std::mem::take(&mut call.query).done()?;
     let key = key_to_put(&family, &name, &call).await?;
     let defaults = Defaults {
@@ -277,6 +277,9 @@ async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     super::apply::check(&call, &mut documents).await?;
     let mut preconditions = matched(&call, &key).await?;
     let is_new = call.if_absent()?;
+    if let Some(assumption) = assumption(&documents[0], &preconditions).filter(|_| !is_new) {
+        options.basis.assume(key.clone(), assumption);
+    }
     if is_new {
         preconditions.push(Precondition { object: key, is: Condition::Absent });
     }
@@ -289,6 +292,15 @@ async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         }
         answer => answer,
     }
+}
+
+/// What the body of a PUT assumes, unless `If-Match` says the same: that fails as a precondition.
+fn assumption(document: &Document, matched: &[Precondition]) -> Option<Assumption> {
+    let Some(version) = &document.version else {
+        return (!document.has_cfg).then_some(Assumption::NoCfg);
+    };
+    let is_matched = |revision| matched.iter().any(|it| it.is == Condition::Revision(revision));
+    (!version.revision.is_some_and(is_matched)).then(|| Assumption::Version(version.clone()))
 }
 
 /// The key of an object that is put by name, or by uid where it is there. A name needs no look,
@@ -367,7 +379,8 @@ async fn patch(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let key = key_of(&family, &name, &call).await?;
     let preconditions = matched(&call, &key).await?;
     let txn = Txn { preconditions, ops: vec![merge(Target::One(key), &patch)], note: None };
-    super::apply::judge(&call, |sense| sense.faults(&txn)).await?;
+    super::apply::judge(&call, |sense| [sense.faults(&txn), sense.undeclared(&txn)].concat())
+        .await?;
     options.write(&call, txn, StatusCode::OK).await
 }
 
@@ -390,6 +403,9 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let typed = call.query.flag("typed")?;
     std::mem::take(&mut call.query).done()?;
     let patch = read_patch((&family, None), &call, &body, typed).await?;
+    if let Which::Selector(_) = which {
+        super::apply::judge(&call, |sense| Vec::from_iter(sense.kind_fault(&family.kind))).await?;
+    }
     let targets: Vec<Target> = match which {
         Which::All => {
             let why = "select objects by a selector or by names";
@@ -419,7 +435,8 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     call.admit_bytes(bytes).await?;
     let ops = targets.into_iter().map(|target| merge(target, &patch)).collect();
     let txn = Txn { preconditions: Vec::new(), ops, note: None };
-    super::apply::judge(&call, |sense| sense.faults(&txn)).await?;
+    super::apply::judge(&call, |sense| [sense.faults(&txn), sense.undeclared(&txn)].concat())
+        .await?;
     options.write(&call, txn, StatusCode::OK).await
 }
 

@@ -1,6 +1,6 @@
 //! Transactions: preconditions and operations, all or nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kraken_engine::model::{
@@ -24,7 +24,7 @@ use warp::{http::StatusCode, reply::Response};
 use super::{
     apply::judge,
     handlers::Handlers,
-    write::{NOTE_BYTES_MAX, WriteOptions},
+    write::{Assumption, NOTE_BYTES_MAX, WriteOptions},
 };
 use crate::{
     problem::Problem,
@@ -132,7 +132,7 @@ enum What {
 }
 
 async fn txn(mut call: Call, body: Bytes) -> Result<Response, Problem> {
-    let options = WriteOptions::of_many(&mut call).await?;
+    let mut options = WriteOptions::of_many(&mut call).await?;
     std::mem::take(&mut call.query).done()?;
     let body: TxnBody = parse::json(&body)?;
     if body.ops.len() > OPS_MAX {
@@ -152,12 +152,20 @@ async fn txn(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let read = precondition.read().map_err(|fault| placed("preconditions", index, fault))?;
         txn.preconditions.push(read);
     }
-    let (mut nulls, mut bytes) = (Vec::new(), 0);
+    let (mut nulls, mut deleted, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
     for (index, op) in body.ops.into_iter().enumerate() {
         let paths = op.nulls();
         bytes += paths.footprint();
         nulls.extend(paths.into_iter().map(|path| (op.kind.clone(), path)));
+        let has_cfg = op.cfg.is_some();
         let op = op.read().map_err(|fault| placed("ops", index, fault))?;
+        match &op {
+            Op::Delete { object, .. } => drop(deleted.insert(object.clone())),
+            Op::Put { object, .. } if !has_cfg && !deleted.contains(object) => {
+                options.basis.assume(object.clone(), Assumption::NoCfg);
+            }
+            _ => {}
+        }
         bytes += op.footprint();
         memory::check_request(bytes)?;
         txn.ops.push(op);
@@ -166,7 +174,8 @@ async fn txn(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let unknown = nulls.iter().find_map(|(kind, path)| {
             Some(Fault::at(path, check_key(&sense.catalog.kind(kind)?.schema, path).err()?))
         });
-        unknown.map_or_else(|| sense.faults(&txn), |fault| vec![fault])
+        let others = || [sense.faults(&txn), sense.undeclared(&txn)].concat();
+        unknown.map_or_else(others, |fault| vec![fault])
     })
     .await?;
     options.write(&call, txn, StatusCode::OK).await
@@ -210,7 +219,30 @@ impl OpBody {
         cfg.and_then(|cfg| flatten(cfg).ok()).unwrap_or_default().unset
     }
 
+    /// Refuses a key that the operation would ignore.
+    fn check_keys(&self) -> Result<(), Fault> {
+        let is = |ops: &[What]| ops.contains(&self.op);
+        for (key, is_given, applies) in [
+            ("selector", self.selector.is_some(), is(&[What::Merge, What::Unset, What::Label])),
+            ("cfg", self.cfg.is_some(), is(&[What::Put, What::Merge])),
+            ("path", self.path.is_some(), is(&[What::Unset])),
+            ("labels", self.labels.is_some(), is(&[What::Put, What::Label])),
+            ("owner", self.owner.is_some(), is(&[What::Put])),
+            ("force", self.force, is(&[What::Delete])),
+        ] {
+            if is_given && !applies {
+                return Err(Fault::at(key, "this operation does not take it; leave it out"));
+            }
+        }
+        if self.selector.is_some() && self.namespace.is_some() {
+            let why = "a selector here selects in all namespaces; give names, or use PATCH";
+            return Err(Fault::at("namespace", why));
+        }
+        Ok(())
+    }
+
     fn read(self) -> Result<Op, Fault> {
+        self.check_keys()?;
         match self.op {
             What::Put => self.put(),
             What::Merge => {
@@ -224,7 +256,8 @@ impl OpBody {
                 Ok(Op::Merge { target: self.target()?, set: <_>::default(), unset })
             }
             What::Label => {
-                let labels = self.labels.clone().unwrap_or_default();
+                let labels =
+                    self.labels.clone().ok_or_else(|| Fault::at("labels", "it is missing"))?;
                 let unset = labels.iter().filter(|(_, text)| text.is_none());
                 let unset = unset.map(|(label, _)| label.clone()).collect();
                 let set = labels.into_iter().filter_map(|(label, text)| Some((label, text?)));

@@ -1,6 +1,8 @@
 //! Writing a transaction: guarded by what the request expects, planned where it only asks, and
 //! proposed otherwise.
 
+mod basis;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use kraken_engine::{
@@ -15,6 +17,7 @@ use kraken_engine::{
 use kraken_types::view::write::{Warned, Written};
 use warp::{http::StatusCode, reply::Response};
 
+pub(super) use self::basis::{Assumption, Basis};
 use crate::{
     problem::Problem,
     request::{
@@ -44,6 +47,8 @@ pub(super) struct WriteOptions {
     pub(super) declared: Vec<String>,
     /// The warnings that the route has collected so far.
     pub(super) warnings: Vec<String>,
+    /// What the body assumes of the objects that it replaces.
+    pub(super) basis: Basis,
 }
 
 impl WriteOptions {
@@ -150,6 +155,15 @@ impl WriteOptions {
         status: impl FnOnce(&Done) -> StatusCode,
     ) -> Result<Response, Problem> {
         txn = call.admit_txn(txn).await?;
+        let assumed = match self.basis.check(call, &txn).await {
+            Ok(assumed) => assumed,
+            // A request that is repeated finds its own write.
+            Err(problem) => {
+                let done = call.earlier().await?.ok_or(problem)?;
+                return self.written(done, status(&done));
+            }
+        };
+        txn.preconditions.extend(assumed.iter().cloned());
         halt::check(call, &txn).await?;
         super::rollouts::await_verdicts_for(call, &txn).await?;
         pin_adopting_groups(call, &mut txn).await?;
@@ -180,6 +194,10 @@ impl WriteOptions {
             (Err(Problem::PreconditionFailed(_) | Problem::Exists(_)), Some(expected)) => {
                 call.read(<_>::default(), |store| check_base(store, expected)).await??;
                 Err(Problem::PreconditionFailed("an object has changed".to_owned()))
+            }
+            (Err(problem @ (Problem::PreconditionFailed(_) | Problem::Exists(_))), None) => {
+                basis::check_unchanged(call, &assumed).await?;
+                Err(problem)
             }
             (done, _) => {
                 let (done, warnings) = done?;
@@ -254,12 +272,6 @@ fn pins(store: &Store, txn: &Txn, expected: Revision) -> Result<Vec<Precondition
             }
         }
     }
-    let pin = |object: ObjectRef| {
-        let is = match store.find(&object) {
-            Some(found) => Condition::Revision(found.revision),
-            None => Condition::Absent,
-        };
-        Precondition { object, is }
-    };
+    let pin = |object: ObjectRef| Precondition { is: basis::present(store, &object), object };
     Ok(touched.into_iter().map(pin).collect())
 }

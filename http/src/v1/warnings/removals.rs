@@ -5,7 +5,6 @@ use std::{cell::LazyCell, collections::BTreeSet};
 use kraken_engine::model::{
     dsc::Dsc, expression, manifest::Manifest, object::Object, path::Path, state::State,
 };
-use kraken_manifest::validation::check_key;
 
 use super::{Edit, Report, Write, report::list};
 
@@ -112,16 +111,6 @@ pub(super) fn redeclared(write: &Write<'_>, report: &mut Report) {
                 "this declaration replaces module {module} and removes {dropped}; to add to a \
                  module, declare the additions under another name"
             ));
-        }
-    }
-}
-
-/// Reports paths to unset that no module declares: probably typos.
-pub(super) fn unknown(write: &Write<'_>, report: &mut Report) {
-    for (kind, path) in &write.scope.unset {
-        let schema = write.after.catalog().kind(kind).map(|kind| &kind.schema);
-        if let Some(Err(why)) = schema.map(|schema| check_key(schema, path)) {
-            report.general(format!("unsetting {path} has no effect: {why}"));
         }
     }
 }

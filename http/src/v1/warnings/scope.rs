@@ -19,8 +19,6 @@ use crate::request::call::Call;
 
 /// Most selectors of one write that are examined: each takes a pass over its kind.
 const SELECTORS_MAX: usize = 64;
-/// Most unset paths of one write that are checked for typos.
-const UNSET_MAX: usize = 64;
 
 /// What a command names.
 #[derive(Debug, Default)]
@@ -31,8 +29,6 @@ pub(crate) struct Scope {
     pub(super) selectors: Vec<(Option<Name>, Selector)>,
     /// The paths that merges set.
     paths: BTreeSet<Path>,
-    /// The first paths that merges unset, each with its kind.
-    pub(super) unset: BTreeSet<(Name, Path)>,
     /// Whether it is a rollback or an undo.
     pub(crate) is_undo: bool,
     /// Whether it skips the stages.
@@ -63,11 +59,7 @@ impl Scope {
                 Op::Put { object, .. } => {
                     scope.objects.insert(object.clone(), true);
                 }
-                Op::Merge { target, set, unset } => {
-                    let (Target::One(ObjectRef { kind, .. }) | Target::Matching { kind, .. }) =
-                        target;
-                    let unset = unset.iter().take(UNSET_MAX - scope.unset.len());
-                    scope.unset.extend(unset.map(|path| (kind.clone(), path.clone())));
+                Op::Merge { target, set, .. } => {
                     scope.paths.extend(set.iter().map(|(path, _)| path.clone()));
                     scope.add(target.clone());
                 }

@@ -1,0 +1,71 @@
+//! Request ids: a write that is repeated is applied once, and an id names only one request.
+//!
+//! The log knows a write as `KEY:FINGERPRINT`, hashes of the id and of what the request asks for.
+//! So a request can never get the answer of another one. An id that is remembered with another
+//! fingerprint is refused before the proposal; of two that race for an id, both may be applied.
+
+use kraken_actors::quorum::Consistency;
+use kraken_engine::{model::command::RequestId, store::Store};
+use kraken_types::headers::REQUEST_HEADER;
+use warp::http::{
+    HeaderMap,
+    header::{IF_MATCH, IF_NONE_MATCH},
+};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
+
+use super::{Call, Done, REQUEST_BYTES_MAX};
+use crate::{problem::Problem, wire::query::Query};
+
+/// A hash of a request without its body, if it has an id. The id is part of it, so that the log
+/// does not help to guess a body that holds credentials.
+pub(super) fn fingerprint(line: &str, query: &Query, headers: &HeaderMap) -> Option<u64> {
+    let id = headers.get(REQUEST_HEADER)?;
+    let conditions = [IF_MATCH, IF_NONE_MATCH].map(|name| Vec::from_iter(headers.get_all(name)));
+    Some(xxh3_64(format!("{id:?} {line:?} {query:?} {conditions:?}").as_bytes()))
+}
+
+/// Adds the body to a fingerprint.
+pub(super) fn with_body(fingerprint: u64, body: &[u8]) -> u64 {
+    xxh3_64_with_seed(body, fingerprint)
+}
+
+impl Call {
+    /// The key of its id, and the same with its fingerprint.
+    fn keys(&self) -> Result<Option<(String, String)>, Problem> {
+        let id = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)?;
+        let Some((id, fingerprint)) = id.zip(self.fingerprint) else { return Ok(None) };
+        // Nobody gets the answer that another was given.
+        let by = &self.caller.by;
+        let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
+        let whose = if is_shared { "" } else { by.subject.as_str() };
+        let key = format!("{:032x}:", xxh3_128(format!("{id}\n{whose}").as_bytes()));
+        let whole = format!("{key}{fingerprint:016x}");
+        Ok(Some((key, whole)))
+    }
+
+    /// The id under which the log knows the present part of this request.
+    pub(super) fn request_id(&self) -> Result<Option<RequestId>, Problem> {
+        Ok(self.keys()?.map(|(_, whole)| RequestId(format!("{whole}{}", self.part).into())))
+    }
+
+    /// Refuses an id that another request has used.
+    pub(super) async fn check_request_id(&self) -> Result<(), Problem> {
+        let Some((key, whole)) = self.keys()? else { return Ok(()) };
+        // The leader has applied every write that was answered.
+        let leadership = *self.shared.api.quorum.leadership().borrow();
+        let is_current = leadership.is_me && leadership.is_ready;
+        let consistency = if is_current { Consistency::Stale } else { Consistency::Leader };
+        let is_taken =
+            |store: &Store| store.requests_with_prefix(&key).any(|id| !id.starts_with(&whole));
+        if self.read(consistency, is_taken).await? { Err(Problem::RequestIdReused) } else { Ok(()) }
+    }
+
+    /// What came of this request when it was made before, by its id: whoever lost the answer asks
+    /// again, and finds what it expected moved by itself.
+    pub(crate) async fn earlier(&self) -> Result<Option<Done>, Problem> {
+        let Some(request) = self.request_id()? else { return Ok(None) };
+        let answer = |store: &Store| store.answer(&request);
+        let answer = self.read(Consistency::Linearizable, answer).await?;
+        answer.map(|outcome| self.done(&outcome)).transpose()
+    }
+}
