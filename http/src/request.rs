@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod call;
+pub(crate) mod contact;
 pub(crate) mod facts;
 pub(crate) mod legacy;
 pub(crate) mod limits;
@@ -30,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use self::{
     access::{Access, Caller},
     call::Call,
+    contact::Contact,
     legacy::Old,
     limits::Limits,
     memory::Budget,
@@ -41,6 +43,7 @@ use crate::{api::Api, problem::Problem};
 pub(crate) struct Shared {
     pub(crate) api: Api,
     pub(crate) hub: Hub,
+    pub(crate) contact: Contact,
     pub(crate) access: Access,
     pub(crate) limits: Limits,
     pub(crate) memory: Budget,

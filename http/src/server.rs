@@ -143,6 +143,7 @@ pub fn serve_with_compat(
     let told = told.flatten().map(Place::Advertised).or_else(|| old_addr.map(Place::Listens));
     let shared = Arc::new(Shared {
         hub: Hub::start(api.quorum.clone(), limits.watch_history_max, shutdown.clone()),
+        contact: <_>::default(),
         access: Access::default(),
         memory: Budget::new(),
         streams: Arc::new(Semaphore::new(limits.streams_max)),

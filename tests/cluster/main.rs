@@ -64,6 +64,7 @@ mod three_nodes;
 mod traces;
 mod warnings;
 mod watcher;
+mod watches;
 mod writes;
 
 /// The binary under test.

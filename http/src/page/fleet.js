@@ -154,7 +154,7 @@ class Fleet {
   }
 
   #empty() {
-    if (this.live.state !== 'live') return el('p', { class: 'empty muted' }, 'Loading nodes…');
+    if (!['live', 'stale'].includes(this.live.state)) return el('p', { class: 'empty muted' }, 'Loading nodes…');
     if (this.cluster.cluster === null) return unfounded();
     return el('section', { class: 'empty' }, el('h2', {}, 'No nodes yet'));
   }

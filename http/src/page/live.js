@@ -13,7 +13,7 @@ const RETRY_MS = [500, 8_000];
 /** How long a page that nobody sees keeps its stream: browsers hold few connections to a server. */
 const UNSEEN_MS_MAX = 20_000;
 
-/** The nodes, and the state of the connection: `connecting`, `listing`, `live` or `lost`. */
+/** The nodes, and the state of the connection: `connecting`, `listing`, `live`, `stale` or `lost`. */
 export class Live {
   /** `onFrame({changed, shape})` is told which nodes changed, and whether any came, went or moved. */
   constructor(onFrame, onConnection) {
@@ -41,7 +41,7 @@ export class Live {
     let kept = [];
     const lose = () => run === this.run && this.#lose();
     let heard = performance.now();
-    this.silence = setInterval(() => performance.now() - heard > SILENCE_MS_MAX && lose(), SILENCE_MS_MAX / 5);
+    this.silence = setInterval(() => performance.now() - heard > SILENCE_MS_MAX && this.#lose('lost'), SILENCE_MS_MAX / 5);
     source.onerror = lose;
     source.onmessage = ({ data }) => {
       if (run !== this.run) return;
@@ -79,14 +79,19 @@ export class Live {
 
   #become(state) {
     this.state = state;
-    this.shape ||= state === 'live';
+    this.shape ||= state === 'live' || state === 'stale';
     this.onConnection(state);
     this.#soon();
   }
 
-  #lose() {
+  /** A member without a quorum serves no stream, but still lists what it knows. */
+  async #lose(meanwhile) {
     this.stop();
-    this.#become('lost');
+    const run = this.run;
+    this.#become(meanwhile ?? this.state);
+    const state = await this.#list(run).then(() => 'stale', () => 'lost');
+    if (run !== this.run) return;
+    this.#become(state);
     this.again = setTimeout(() => this.start(), this.retryMs * (0.75 + Math.random() / 2));
     this.retryMs = Math.min(this.retryMs * 2, RETRY_MS[1]);
   }

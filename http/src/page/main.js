@@ -36,7 +36,7 @@ const live = new Live((frame) => {
 }, (state) => {
   showConnection(state, cluster.members, cluster.node);
   open?.connection?.(state);
-  if (state === 'live') lookAtQuorum();
+  if (state === 'live' || state === 'stale') lookAtQuorum();
 });
 
 /** Opens the view that the address names, or tells the open one what changed in it. */

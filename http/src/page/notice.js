@@ -11,8 +11,12 @@ const SAID = {
   connecting: 'Connecting',
   listing: 'Listing nodes',
   live: 'Live',
+  stale: 'May be outdated',
   lost: 'Connection lost',
 };
+
+/** Whether the connection was lost since the page was last live. */
+let wasLost = false;
 
 /** Shows how the connection is; `members` are others that serve this page. */
 export function showConnection(state, members, own) {
@@ -26,8 +30,12 @@ export function showConnection(state, members, own) {
       'The page shows the last known state and reconnects automatically. ',
       ...others(members, own));
     banner.hidden = false;
-  } else if (state === 'live' && !banner.hidden) {
+    wasLost = true;
+  } else if (state === 'stale') {
     banner.hidden = true;
+  } else if (state === 'live' && wasLost) {
+    banner.hidden = true;
+    wasLost = false;
     notice('Reconnected. The page is up to date.');
   }
 }

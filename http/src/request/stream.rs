@@ -2,10 +2,10 @@
 //! a WebSocket where the client asks for them. Bounded: whoever writes waits for a client that
 //! reads, and ends when it has gone.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, future::ready, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream::once};
 use kraken_engine::store::Store;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -65,6 +65,15 @@ pub(crate) struct Gone;
 /// Opens a stream: what is written to the lines goes into the body of the response, or into the
 /// messages of a WebSocket.
 pub(crate) async fn open(call: &Call, socket: Option<Ws>) -> Result<(Lines, Response), Problem> {
+    open_with_last_line(call, socket, || None).await
+}
+
+/// The same with a function that may add a line of JSON when the stream ends, whatever ends it.
+pub(crate) async fn open_with_last_line(
+    call: &Call,
+    socket: Option<Ws>,
+    last_line: impl FnOnce() -> Option<String> + Send + Sync + 'static,
+) -> Result<(Lines, Response), Problem> {
     let Call { shared, headers, caller, .. } = call;
     let ends = caller.clone().until_changed(shared);
     let (narrowed, reader) = (shared.narrowed(caller).await?, (shared.clone(), caller.clone()));
@@ -73,11 +82,16 @@ pub(crate) async fn open(call: &Call, socket: Option<Ws>) -> Result<(Lines, Resp
         Problem::Overloaded(format!("{max} streams are open, which is the limit"))
     })?;
     let (sender, receiver) = mpsc::channel(STREAM_CHUNKS_MAX);
-    let receiver = ReceiverStream::new(receiver).take_until(ends);
-    let (framing, response) = match (socket, media::wanted(headers, &[NDJSON, SSE])) {
-        (Some(socket), _) => (Framing::Ndjson, carry(socket, receiver)),
-        (None, Some(SSE)) => (Framing::Sse, body(receiver, SSE)),
-        (None, Some(_) | None) => (Framing::Ndjson, body(receiver, NDJSON)),
+    let is_sse = socket.is_none() && media::wanted(headers, &[NDJSON, SSE]) == Some(SSE);
+    let framing = if is_sse { Framing::Sse } else { Framing::Ndjson };
+    let last = once(async move {
+        let line = last_line()?;
+        Some(Bytes::from(if is_sse { format!("data: {line}\n\n") } else { line + "\n" }))
+    });
+    let chunks = ReceiverStream::new(receiver).take_until(ends).chain(last.filter_map(ready));
+    let response = match socket {
+        Some(socket) => carry(socket, chunks),
+        None => body(chunks, if is_sse { SSE } else { NDJSON }),
     };
     let alive = Alive::stream();
     let gathered = BytesMut::new();

@@ -142,9 +142,8 @@ async fn who_begins_anew_at_a_server_that_is_behind_is_told_what_comes_after_tha
         assert_eq!(next_change(&mut watch).await.revision, told);
     }
     ahead.shutdown.cancel();
-    assert_eq!(next(&mut watch).await.r#type, WatchKind::Connected);
-    behind.quorum.reset();
-    assert_eq!(next_change(&mut watch).await.r#type, WatchKind::Lagged);
+    let refused = timeout(BOUND, watch.next()).await.expect("an answer in time").unwrap_err();
+    assert_eq!(refused.code(), Some("gone"), "that revision does not exist there");
     assert!(next(&mut watch).await.revision < told, "it listens where less is known");
     let again = set_slots(&to_behind, "n1", 1).await;
     assert!(again < told);

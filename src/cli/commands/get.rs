@@ -4,7 +4,10 @@ mod apps;
 mod board;
 mod site;
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::SystemTime,
+};
 
 use kraken_client::{Client, WatchKind, WatchQuery};
 use kraken_engine::model::{id::Name, manifest::NODE_KIND, workload::APPLICATION};
@@ -88,8 +91,7 @@ impl Args {
             console.print(shown.list(&list)?)?;
         }
         if self.watch {
-            return Self::follow(client, (kind, names.as_ref()), (shown, list.revision), console)
-                .await;
+            return Self::follow(client, (kind, names.as_ref()), shown, console).await;
         }
         match names {
             Some(names) => names.require(client, kind, &list).await,
@@ -101,17 +103,17 @@ impl Args {
     async fn follow(
         client: &Client,
         (kind, names): (&str, Option<&Objects>),
-        (mut shown, revision): (Shown, u64),
+        mut shown: Shown,
         console: &Console,
     ) -> Result<(), Failure> {
         let query = Objects::listed(names);
         let client = fleet::patient(client)?;
-        let mut watch = client.watch(WatchQuery {
-            from: Some(revision),
+        let wanted = WatchQuery {
             kinds: Some(kind.to_owned()),
             names: query.names.clone(),
             ..WatchQuery::default()
-        });
+        };
+        let mut watch = client.watch(wanted).without_resuming();
         loop {
             let line = watch.next().await?;
             let is_meant = |object: &ObjectView| names.is_none_or(|names| names.holds(object));
@@ -121,6 +123,10 @@ impl Args {
             match (line.r#type, line.object) {
                 (WatchKind::Connected, _) => {
                     let list = client.get_fields(kind, &query, fields(kind, shown.format)).await?;
+                    let listed: BTreeSet<String> = list.items.iter().map(called).collect();
+                    for (name, _) in shown.faces.extract_if(.., |name, _| !listed.contains(name)) {
+                        console.note(format!("{kind}/{name} is no longer in the list"));
+                    }
                     for object in list.items {
                         shown.change(&object)?.map_or(Ok(()), |text| console.print(text))?;
                     }
@@ -132,7 +138,9 @@ impl Args {
                     Err(error) => return Err(error.into()),
                 },
                 (WatchKind::Delete, Some(object)) => {
-                    console.note(format!("{} was removed", fleet::reference(&object)));
+                    shown.faces.remove(&called(&object));
+                    let what = if line.left { "no longer matches" } else { "was removed" };
+                    console.note(format!("{} {what}", fleet::reference(&object)));
                 }
                 (WatchKind::Put | WatchKind::Delete, None)
                 | (WatchKind::Bookmark | WatchKind::Lagged, _) => {}

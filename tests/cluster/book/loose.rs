@@ -28,6 +28,7 @@ const RULES: &[(&str, &str)] = &[
     (r"cluster [0-9a-f]{1,16}(?-u:\b)", "cluster <id>"),
     (r"(?-u:\b)(revision|term|epoch|process|pid)(:? +)[0-9]+", "$1$2<n>"),
     (r#"("?(?:revision|term|epoch|pid|from|to)"?: ?)[0-9]+"#, "$1<n>"),
+    (r#""resume":"[0-9]+-[0-9]+""#, "<resume>"),
     (r"--expect [0-9]+", "--expect <n>"),
     (r"(?-u:\b)(attached to|led by) m[0-9]+", "$1 <member>"),
     (r"(?-u:\b)[0-9]+(\.[0-9]+)? (us|ms|s)(?-u:\b)", "<age>"),

@@ -6,7 +6,7 @@
 
 pub mod appends;
 pub mod browser;
-mod chance;
+pub mod chance;
 pub mod cli;
 pub mod clock;
 pub mod cluster;

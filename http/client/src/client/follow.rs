@@ -162,6 +162,12 @@ pub struct WatchLine {
     /// The history that revisions belong to, where the line is about no object.
     #[serde(default)]
     pub epoch: Option<u64>,
+    /// Where the stream continues after this line.
+    #[serde(default)]
+    pub resume: Option<String>,
+    /// Whether the object of a [`WatchKind::Delete`] still exists, outside the selector.
+    #[serde(default)]
+    pub left: bool,
     /// The object as it is now, or was last.
     #[serde(default)]
     pub object: Option<Box<ObjectView>>,
@@ -175,7 +181,7 @@ pub enum WatchKind {
     Connected,
     /// An object is now so.
     Put,
-    /// An object is gone.
+    /// An object is gone, or no longer matches the selector.
     Delete,
     /// Nothing has changed up to this revision.
     Bookmark,
@@ -191,6 +197,10 @@ pub struct Watch {
     /// Whether the connection has not said anything yet.
     is_fresh: bool,
     told: Delivered,
+    /// What the last line said of where to go on. It counts more than `wanted.from`.
+    resume: Option<String>,
+    /// Whether a new connection goes on where the last one ended.
+    resumes: bool,
 }
 
 /// What was told of the newest write: a connection may end in the middle of it.
@@ -217,7 +227,14 @@ impl Delivered {
 
 impl Watch {
     pub(super) fn new(client: Client, wanted: WatchQuery) -> Self {
-        Self { client, wanted, lines: None, is_fresh: true, told: Delivered::default() }
+        let told = Delivered::default();
+        Self { client, wanted, lines: None, is_fresh: true, told, resume: None, resumes: true }
+    }
+
+    /// Has each connection begin at the present, for a caller that lists at every
+    /// [`WatchKind::Connected`].
+    pub fn without_resuming(self) -> Self {
+        Self { resumes: false, ..self }
     }
 
     /// The next line; waits for it as long as it takes. The first line of every connection is
@@ -235,6 +252,7 @@ impl Watch {
             };
             let Some(resume) = self.told.take(&line) else { continue };
             self.wanted.from = Some(resume);
+            self.resume.clone_from(&line.resume);
             self.wanted.epoch = line.epoch.or(self.wanted.epoch);
             if line.r#type == WatchKind::Lagged {
                 self.begin_anew();
@@ -250,12 +268,15 @@ impl Watch {
     /// From now on, wherever the server is: who lists what a server holds that is behind the last
     /// one has to be told again what comes after that.
     fn begin_anew(&mut self) {
-        self.wanted.from = None;
+        (self.wanted.from, self.resume) = (None, None);
         self.told = Delivered::default();
     }
 
     async fn open(&mut self) -> Result<(), Error> {
-        let path = format!("/v1/watch{}", self.wanted.write());
+        if !self.resumes {
+            self.begin_anew();
+        }
+        let path = format!("/v1/watch{}", self.wanted.write(self.resume.clone()));
         let opened = self.client.open(path).await;
         if opened.as_ref().is_err_and(|error| error.code() == Some("gone")) {
             self.begin_anew();
@@ -275,7 +296,8 @@ mod tests {
             "kind": "node", "name": "n", "uid": uid, "revision": revision, "created": "",
         }));
         let object = object.ok().filter(|_| !uid.is_empty());
-        WatchLine { r#type, state: Some(state.to_owned()), revision, epoch: None, object }
+        let state = Some(state.to_owned());
+        WatchLine { r#type, state, revision, epoch: None, resume: None, left: false, object }
     }
 
     #[test]

@@ -423,9 +423,9 @@ impl EventsQuery {
 }
 
 impl WatchQuery {
-    pub(super) fn write(&self) -> String {
+    pub(super) fn write(&self, resume: Option<String>) -> String {
         query(&[
-            ("from", self.from.map(|revision| revision.to_string())),
+            ("from", resume.or_else(|| self.from.map(|revision| revision.to_string()))),
             ("epoch", self.from.and(self.epoch).map(|epoch| epoch.to_string())),
             ("kinds", self.kinds.clone()),
             ("selector", self.selector.clone()),

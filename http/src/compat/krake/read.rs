@@ -162,6 +162,7 @@ pub(super) async fn watch(mut call: Call, at: Collection) -> Result<Response, Pr
     task::spawn(shutdown.run_until_cancelled_owned(async move {
         let mut last_heartbeat = Instant::now();
         while tokio::time::timeout(POLL, lines.closed()).await.is_err() {
+            call.shared.recent_revision().await.map_err(|_| Gone)?;
             let now = all(&call, &at, Consistency::Stale).await.map_err(|_| Gone)?;
             send_changes(&mut lines, at.kind, &known, &now).await?;
             known = now;

@@ -17,6 +17,7 @@ use kraken_engine::{
 };
 use kraken_types::view::{EventView, List, reference};
 use serde_json::json;
+use tokio::time::{Instant, sleep_until};
 use warp::{http::StatusCode, reply::Response, ws::Ws};
 
 use super::{family::Family, handlers::Handlers};
@@ -219,6 +220,9 @@ impl Follower {
     async fn run(mut self, after: Option<u64>, limit: usize) {
         let mut arrivals = self.shared.api.state.arrivals();
         let Ok(mut after) = self.start(after, limit).await else { return };
+        // Events that this client does not get must not put off its bookmarks.
+        let heartbeat = self.shared.limits.heartbeat;
+        let mut due = Instant::now() + heartbeat;
         loop {
             arrivals.mark_unchanged();
             match self.write_since(after).await {
@@ -232,7 +236,8 @@ impl Follower {
                         return;
                     }
                 }
-                () = tokio::time::sleep(self.shared.limits.heartbeat) => {
+                () = sleep_until(due) => {
+                    due = Instant::now() + heartbeat;
                     let line = json!({ "type": "BOOKMARK" });
                     let written = self.lines.write(None, &line).await;
                     if written.is_err() || self.lines.flush().await.is_err() {

@@ -1,30 +1,41 @@
-//! Watching: every change of Cfg in order, and what was seen, as it changes.
+//! Watching: every change of Cfg in order, and the latest Dsc of each object.
 //!
-//! Cfg is ordered and can be resumed from a revision: from the last commits while they are kept,
-//! then from the history. Past that the answer is 410, and the client lists again. Dsc is
-//! level-triggered: a line tells what an object looks like now, however often it changed. The first
-//! line is a bookmark: who lists after it has missed nothing.
+//! A list with the lines of a watch applied to it equals a fresh list, wherever the stream was
+//! broken and resumed. Where that cannot be kept up, the stream ends or is refused.
+//!
+//! Cfg is ordered and can be resumed: from the last commits while they are kept, then from the
+//! history. Past that the answer is 410, and the client lists again. Dsc is level-triggered: a line
+//! shows an object as it is now, however often it changed. The first line is a bookmark: a client
+//! that lists after it has missed nothing.
 //!
 //! A browser that has lost its stream comes again by itself, with the `id` of the last event that
 //! it got. Where that is too old it is told so by a line, as by a problem it would end for good.
 
-mod held;
+mod cursor;
 mod past;
+mod wanted;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, ready},
 };
-use kraken_actors::{dirty::Dirty, task};
+use kraken_actors::{
+    dirty::Dirty,
+    quorum::{Consistency, read},
+    task,
+};
 use kraken_engine::{
     fleet::Fleet,
     model::{
         dsc::Dsc,
-        id::{Epoch, Name, Revision, Uid},
-        object::{Object, ObjectRef},
-        selector::Selector,
+        id::{Epoch, Revision, Uid},
+        object::ObjectRef,
     },
     plan::catalog::Catalog,
     store::{Change, Store, history::Replayed},
@@ -35,17 +46,22 @@ use serde::Serialize;
 use tokio::time::{sleep, timeout};
 use warp::{reply::Response, ws::Ws};
 
+use self::{
+    cursor::{Cursor, permissions},
+    wanted::{Effect, Wanted},
+};
 use super::handlers::Handlers;
 use crate::{
     problem::Problem,
     request::{
         Shared,
-        call::{Call, told_by},
-        stream::{Gone, Lines, open},
+        access::Caller,
+        call::Call,
+        stream::{Gone, Lines, open_with_last_line},
         watch_buffer::{Next, Position, TooOld},
     },
-    v1::fields::{Chosen, Fields},
-    wire::{query::Which, socket},
+    v1::fields::Chosen,
+    wire::socket,
 };
 
 /// Most commits that are written to one client at a time.
@@ -71,13 +87,19 @@ pub(crate) struct Line<'a> {
     /// Which state of the object is told of: `cfg` or `dsc`.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<&'static str>,
-    /// The revision that the stream has come to.
+    /// The revision that the stream has come to. More lines of the same write may follow.
     #[schemars(with = "u64")]
     revision: Revision,
     /// The history that revisions belong to; told where a stream begins and now and then.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u64>")]
     epoch: Option<Epoch>,
+    /// The value for `from` that continues the stream after this line. `LAGGED` has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resume: Option<String>,
+    /// Of a `DELETE`: true if the object still exists, and no longer matches the selector.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left: Option<bool>,
     /// The object, as it is now or was last.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<ObjectView>")]
@@ -95,48 +117,15 @@ enum Type {
     Lagged,
 }
 
-/// What a client wants to see.
-struct Wanted {
-    kinds: BTreeSet<Name>,
-    selector: Option<Selector>,
-    names: BTreeSet<Name>,
-    cfg: bool,
-    dsc: bool,
-    fields: Option<Fields>,
-}
-
-impl Wanted {
-    fn take(call: &mut Call) -> Result<Self, Problem> {
-        let names = |parameter: &str, text: String| -> Result<BTreeSet<Name>, Problem> {
-            let parse =
-                |text: &str| Name::new(text).map_err(|error| Problem::query(parameter, error));
-            text.split(',').map(str::trim).map(parse).collect()
-        };
-        let kinds = call.query.take("kinds").map(|text| names("kinds", text)).transpose()?;
-        let states = call.query.take("states").unwrap_or_else(|| "cfg,dsc".to_owned());
-        let (mut cfg, mut dsc) = (false, false);
-        for state in states.split(',') {
-            match state.trim() {
-                "cfg" => cfg = true,
-                "dsc" => dsc = true,
-                other => {
-                    return Err(Problem::query("states", format!("{other:?} is not cfg or dsc")));
-                }
-            }
-        }
-        let (selector, names) = match call.query.which()? {
-            Which::All => (None, BTreeSet::new()),
-            Which::Selector(selector) => (Some(selector), BTreeSet::new()),
-            Which::Names(names) => (None, names.into_iter().collect()),
-        };
-        let fields = Fields::take(&mut call.query)?;
-        Ok(Self { kinds: kinds.unwrap_or_default(), selector, names, cfg, dsc, fields })
+impl<'a> Line<'a> {
+    /// A line that is about no object.
+    fn mark(r#type: Type, at: Cursor) -> Self {
+        let Cursor { epoch, revision, .. } = at;
+        Self { r#type, state: None, revision, epoch, resume: None, left: None, object: None }
     }
 
-    fn takes(&self, object: &Object) -> bool {
-        let kind = self.kinds.is_empty() || self.kinds.contains(&object.key.kind);
-        let name = self.names.is_empty() || self.names.contains(&object.key.name);
-        kind && name && self.selector.as_ref().is_none_or(|s| s.matches(&object.labels))
+    fn about(r#type: Type, state: &'static str, object: &'a Chosen, at: Cursor) -> Self {
+        Self { state: Some(state), epoch: None, object: Some(object), ..Self::mark(r#type, at) }
     }
 }
 
@@ -146,44 +135,59 @@ async fn watch(socket: Option<Ws>, mut call: Call) -> Result<Response, Problem> 
         // A browser lets every page open one.
         call.check_origin()?;
     }
-    let mut from = call.query.number::<u64>("from")?.map(Revision::new);
-    let mut of_epoch = call.query.number::<u64>("epoch")?.map(Epoch::new);
-    let last = call.last_event_id()?.map(|id| told_by(id).ok_or_else(Call::no_event_id));
-    let comes_again = last.is_some();
-    if let Some((epoch, revision)) = last.transpose()? {
-        (from, of_epoch) = (Some(revision), Some(epoch.unwrap_or(Epoch::FIRST)));
-    }
+    let from = Cursor::take(&mut call)?;
+    let comes_again = call.last_event_id()?.is_some();
     let wanted = Wanted::take(&mut call)?;
     std::mem::take(&mut call.query).done()?;
+    let (shared, caller) = (call.shared.clone(), call.caller.clone());
+    let revision = shared.confirmed_revision().await?;
     // Marks are gathered from here on: what the client lists after its first line is not missed.
-    let state = &call.shared.api.state;
-    let dirty = if wanted.dsc { state.watch_objects().await } else { Dirty::new() };
-    let hub = &call.shared.hub;
-    let now = call.shared.api.quorum.status().revision;
+    let dirty = if wanted.dsc { shared.api.state.watch_objects().await } else { Dirty::new() };
     // All that this server shows has come, or a watch would start with what the hub is about to
     // let go of and lag at once.
-    hub.reached(now).await;
-    let epoch = call.shared.api.quorum.epoch();
-    let is_ours = of_epoch.is_none_or(|of| of == epoch);
-    let (position, start) = hub.start_at(now);
+    shared.hub.reached(revision).await;
+    let (position, revision) = shared.hub.start_at(revision);
+    let epoch = Some(shared.api.quorum.epoch());
+    let now = Cursor { epoch, revision, permissions: permissions(&shared, &caller)? };
     let mut beginning = match from {
         None => ready(Ok(Beginning::at(position))).boxed(),
-        Some(from) if is_ours => Beginning::after(from, call.shared.clone()).boxed(),
-        Some(from) => ready(Err(Problem::Gone { from: from.get(), oldest: now.get() })).boxed(),
+        Some(from) => Beginning::after(from, now, shared.clone()).boxed(),
     };
     match timeout(ANSWER_WITHIN, &mut beginning).await {
-        Ok(Err(problem)) if !(comes_again && matches!(problem, Problem::Gone { .. })) => {
-            return Err(problem);
-        }
+        Ok(Err(problem)) if !(comes_again && is_gone(&problem)) => return Err(problem),
         Ok(begun) => beginning = ready(begun).boxed(),
         Err(_) => {}
     }
-    let (lines, response) = open(&call, socket).await?;
-    let (shared, revision) = (call.shared.clone(), from.unwrap_or(start));
+    let last_line = lagged_if_permissions_differ(shared.clone(), caller.clone(), now);
+    let (lines, response) = open_with_last_line(&call, socket, last_line).await?;
+    let at = Cursor { revision: from.map_or(revision, |from| from.revision), ..now };
     let shutdown = shared.shutdown.clone();
-    let watcher = Watcher { shared, wanted, lines, dirty, position, revision, epoch };
-    task::spawn(shutdown.run_until_cancelled_owned(watcher.run(beginning, start)));
+    let mut watcher = Watcher { shared, caller, wanted, lines, dirty, position, at };
+    task::spawn(shutdown.run_until_cancelled_owned(async move {
+        watcher.begin(beginning, revision).await?;
+        if from.is_some() {
+            watcher.mark_all().await?;
+        }
+        watcher.follow().await
+    }));
     Ok(response)
+}
+
+fn is_gone(problem: &Problem) -> bool {
+    matches!(problem, Problem::Gone { .. } | Problem::CannotResume { .. })
+}
+
+/// The last line of a stream whose client may now read other objects than it has listed.
+fn lagged_if_permissions_differ(
+    shared: Arc<Shared>,
+    caller: Arc<Caller>,
+    start: Cursor,
+) -> impl FnOnce() -> Option<String> {
+    move || {
+        let differ = permissions(&shared, &caller).ok()? != start.permissions;
+        let at = Cursor { revision: *shared.hub.moved().borrow(), ..start };
+        serde_json::to_string(&Line::mark(Type::Lagged, at)).ok().filter(|_| differ)
+    }
 }
 
 /// Where a watch begins.
@@ -198,9 +202,10 @@ impl Beginning {
         Self { position, missed: Vec::new() }
     }
 
-    /// After a revision, from the last commits or else from the history.
-    async fn after(from: Revision, shared: Arc<Shared>) -> Result<Self, Problem> {
-        let hub = &shared.hub;
+    /// After a cursor, from the last commits or else from the history.
+    async fn after(from: Cursor, now: Cursor, shared: Arc<Shared>) -> Result<Self, Problem> {
+        from.check(now, &shared)?;
+        let (from, hub) = (from.revision, &shared.hub);
         if let Ok(position) = hub.after(from) {
             return Ok(Self::at(position));
         }
@@ -214,45 +219,39 @@ impl Beginning {
 /// One client that watches.
 struct Watcher {
     shared: Arc<Shared>,
+    caller: Arc<Caller>,
     wanted: Wanted,
     lines: Lines,
     dirty: Dirty<Uid>,
     position: Position,
-    revision: Revision,
-    epoch: Epoch,
+    /// How far the client has been sent all of Cfg.
+    at: Cursor,
 }
 
-/// A change as a reader sees it: what leaves their view is removed.
-fn shown(change: &Change, narrowed: Option<&Store>) -> Option<Change> {
-    let Some(store) = narrowed.filter(|store| !store.shows(change.object())) else {
-        return Some(change.clone());
-    };
-    change.before().filter(|before| store.shows(before)).cloned().map(Change::Removed)
+/// Waits until a bookmark is due, and this member is known to have missed no write.
+async fn next_bookmark(shared: Arc<Shared>) -> Result<(), Gone> {
+    sleep(shared.limits.heartbeat).await;
+    let revision = shared.recent_revision().await.map_err(|_| Gone)?;
+    shared.hub.reached(revision).await;
+    Ok(())
 }
 
 impl Watcher {
-    async fn run(mut self, beginning: BoxFuture<'_, Result<Beginning, Problem>>, now: Revision) {
+    async fn follow(&mut self) -> Result<(), Gone> {
         let mut moved = self.shared.hub.moved();
-        if self.begin(beginning, now).await.is_err() {
-            return;
-        }
+        let mut due = next_bookmark(self.shared.clone()).boxed();
         loop {
             moved.mark_unchanged();
-            if self.catch_up().await.is_err() {
-                return;
-            }
+            self.catch_up().await?;
             tokio::select! {
-                () = self.lines.closed() => return,
-                changed = moved.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                }
+                () = self.lines.closed() => return Ok(()),
+                changed = moved.changed() => changed.map_err(|_| Gone)?,
                 () = self.marked() => {}
-                () = sleep(self.shared.limits.heartbeat) => {
-                    if self.bookmark().await.is_err() {
-                        return;
-                    }
+                confirmed = &mut due => {
+                    confirmed?;
+                    self.catch_up().await?;
+                    self.bookmark().await?;
+                    due = next_bookmark(self.shared.clone()).boxed();
                 }
             }
         }
@@ -278,11 +277,14 @@ impl Watcher {
             Ok(Beginning { position, missed }) => {
                 self.position = position;
                 self.bookmark().await?;
-                self.catch_up_with(missed).await
+                for Replayed { revision, changes } in missed {
+                    self.write_changes(revision, &changes).await?;
+                }
+                self.lines.flush().await
             }
-            Err(Problem::Gone { .. }) => {
+            Err(problem) if is_gone(&problem) => {
                 // A browser comes for what follows on that by itself.
-                self.revision = now;
+                self.at.revision = now;
                 self.lag().await
             }
             // The client comes again, and is told then.
@@ -290,8 +292,35 @@ impl Watcher {
         }
     }
 
+    /// Has the Dsc of all objects sent: no revision says which of it a client has missed.
+    async fn mark_all(&mut self) -> Result<(), Gone> {
+        if self.wanted.dsc {
+            let store = self.store().await?;
+            let objects = store.objects().filter(|object| self.wanted.takes(object));
+            self.dirty.mark(objects.map(|object| object.uid));
+        }
+        Ok(())
+    }
+
+    /// The store as the client sees it, if that is not all of it. Ends the stream if the client's
+    /// permissions are not those that it began with.
+    async fn narrowed(&mut self) -> Result<Option<Box<Store>>, Gone> {
+        let narrowed = self.lines.narrowed().await?.map(Box::new);
+        let is_same = permissions(&self.shared, &self.caller) == Ok(self.at.permissions);
+        if is_same { Ok(narrowed) } else { Err(Gone) }
+    }
+
+    /// The store as the client sees it.
+    async fn store(&mut self) -> Result<Box<Store>, Gone> {
+        if let Some(narrowed) = self.narrowed().await? {
+            return Ok(narrowed);
+        }
+        let copy = |store: &Store| Box::new(store.clone());
+        read(&*self.shared.api.quorum, Consistency::Stale, copy).await.map_err(|_| Gone)
+    }
+
     async fn lag(&mut self) -> Result<(), Gone> {
-        self.write(Type::Lagged, None, None).await?;
+        self.lines.write(Some(&self.at.event_id()), &Line::mark(Type::Lagged, self.at)).await?;
         self.lines.flush().await?;
         Err(Gone)
     }
@@ -310,36 +339,14 @@ impl Watcher {
     }
 
     async fn bookmark(&mut self) -> Result<(), Gone> {
-        self.write(Type::Bookmark, None, None).await?;
+        self.write(Line::mark(Type::Bookmark, self.at), self.at).await?;
         self.lines.flush().await
     }
 
-    async fn write(
-        &mut self,
-        r#type: Type,
-        state: Option<&'static str>,
-        object: Option<&Chosen>,
-    ) -> Result<(), Gone> {
-        self.write_at(self.revision, r#type, state, object).await
-    }
-
     /// Writes a line after which the stream may be resumed from `resume`.
-    async fn write_at(
-        &mut self,
-        resume: Revision,
-        r#type: Type,
-        state: Option<&'static str>,
-        object: Option<&Chosen>,
-    ) -> Result<(), Gone> {
-        let epoch = object.is_none().then(|| self.shared.api.quorum.epoch());
-        let line = Line { r#type, state, revision: self.revision, epoch, object };
-        // As tags have it; the first epoch is not written.
-        let id = if self.epoch.is_first() {
-            resume.to_string()
-        } else {
-            format!("{}-{resume}", self.epoch)
-        };
-        self.lines.write(Some(&id), &line).await
+    async fn write(&mut self, line: Line<'_>, resume: Cursor) -> Result<(), Gone> {
+        let line = Line { resume: Some(resume.to_string()), ..line };
+        self.lines.write(Some(&resume.event_id()), &line).await
     }
 
     /// Writes all commits that have come. A watcher that fell behind is told so and ends.
@@ -358,97 +365,77 @@ impl Watcher {
         }
     }
 
-    /// Writes what was missed while nobody watched.
-    async fn catch_up_with(&mut self, missed: Vec<Replayed>) -> Result<(), Gone> {
-        for Replayed { revision, changes } in missed {
-            self.write_changes(revision, &changes).await?;
-        }
-        self.lines.flush().await
-    }
-
     async fn write_changes(&mut self, revision: Revision, changes: &[Change]) -> Result<(), Gone> {
         // What is kept may run behind what was read: the client has listed this already.
-        if revision <= self.revision {
+        if revision <= self.at.revision {
             return Ok(());
         }
-        let before = std::mem::replace(&mut self.revision, revision);
-        if self.wanted.dsc {
-            self.dirty.mark(held::changed(changes));
-        }
-        if !self.wanted.cfg {
+        let before = self.at;
+        self.at.revision = revision;
+        // Most writes are of no concern to most watchers.
+        if changes.iter().all(|change| self.wanted.effect(change, None).is_none()) {
             return Ok(());
         }
-        let narrowed = self.lines.narrowed().await?;
-        let changes = changes.iter().filter_map(|change| shown(change, narrowed.as_ref()));
-        let changes: Vec<Change> = changes.filter(|c| self.wanted.takes(c.object())).collect();
-        if changes.is_empty() {
-            return Ok(());
+        let narrowed = self.narrowed().await?;
+        let effects = changes.iter().filter_map(|it| self.wanted.effect(it, narrowed.as_deref()));
+        let mut effects = Vec::from_iter(effects);
+        effects.sort_by_key(|(effect, _)| (*effect).min(Effect::Entered));
+        let Wanted { cfg, dsc, .. } = self.wanted;
+        if dsc {
+            // Without lines of Cfg, those of Dsc are all that brings new labels.
+            let due = effects.iter().filter(|(effect, _)| *effect == Effect::Entered || !cfg);
+            self.dirty.mark(due.map(|(_, object)| object.uid));
         }
-        let owners = changes.iter().filter_map(|c| c.object().owner);
-        let owners = match &narrowed {
-            Some(store) => owners.filter_map(|owner| owner_in(store, owner)).collect(),
-            None => self.owners(owners).await?,
-        };
+        effects.retain(|(effect, _)| cfg || *effect < Effect::Entered);
+        let owners = self.owners(effects.iter().filter_map(|it| it.1.owner).collect()).await?;
         let nothing = (Catalog::default(), Dsc::new());
         let now = self.shared.api.clock.moment();
-        let setting = Setting { catalog: &nothing.0, shown: Shown::Cfg, now };
-        let last = changes.len() - 1;
-        for (index, change) in changes.into_iter().enumerate() {
-            let object = change.object();
+        let (state, shown) = if cfg { ("cfg", Shown::Cfg) } else { ("dsc", Shown::Dsc) };
+        let setting = Setting { catalog: &nothing.0, shown, now };
+        let count = effects.len();
+        for (number, (effect, object)) in (1..).zip(effects) {
             let owner = object.owner.and_then(|owner| owners.get(&owner));
             let view = ObjectView::of(object, owner, &nothing.1, setting);
             let view = Chosen::of(view, self.wanted.fields.as_ref());
-            let r#type = match change {
-                Change::Put { .. } => Type::Put,
-                Change::Removed(_) => Type::Delete,
-            };
-            let resume = if index == last { revision } else { before };
-            self.write_at(resume, r#type, Some("cfg"), Some(&view)).await?;
+            let r#type = if effect < Effect::Entered { Type::Delete } else { Type::Put };
+            let left = (effect == Effect::Left).then_some(true);
+            let line = Line { left, ..Line::about(r#type, state, &view, self.at) };
+            self.write(line, if number == count { self.at } else { before }).await?;
         }
         Ok(())
     }
 
     /// What owners are called.
-    async fn owners(
-        &self,
-        uids: impl Iterator<Item = Uid>,
-    ) -> Result<std::collections::BTreeMap<Uid, ObjectRef>, Gone> {
-        let uids: BTreeSet<Uid> = uids.collect();
+    async fn owners(&mut self, uids: BTreeSet<Uid>) -> Result<BTreeMap<Uid, ObjectRef>, Gone> {
         if uids.is_empty() {
-            return Ok(<_>::default());
+            return Ok(BTreeMap::new());
         }
-        let find = move |fleet: &Fleet| {
-            let known = uids.iter().filter_map(|uid| Some((*uid, fleet.object(*uid)?.key.clone())));
-            known.collect()
-        };
-        self.shared.api.state.read(find).await.map_err(|_| Gone)
+        let store = self.store().await?;
+        Ok(uids.into_iter().filter_map(|uid| owner_in(&store, uid)).collect())
     }
 
-    /// Writes what the marked objects look like now.
+    /// Writes what the marked objects look like now. As in a list they come from the store: the
+    /// fleet's copies lag behind it, and would bring back an object after its `DELETE`.
     async fn write_dsc(&mut self) -> Result<(), Gone> {
         let marked: Vec<Uid> = self.dirty.take().into_iter().collect();
         for some in marked.chunks(OBJECTS_BATCH_MAX) {
-            let some = some.to_vec();
+            let store = self.store().await?;
+            let objects = some.iter().filter_map(|uid| store.object(*uid));
+            let objects = Vec::from_iter(objects.filter(|it| self.wanted.takes(it)).cloned());
+            if objects.is_empty() {
+                continue;
+            }
             let look = move |fleet: &Fleet| {
-                let found = some.iter().filter_map(|uid| fleet.object(*uid));
-                let seen: Vec<(Arc<Object>, Arc<Dsc>)> =
-                    found.map(|object| (object.clone(), fleet.shown_dsc(object))).collect();
-                (fleet.catalog().clone(), seen)
+                Vec::from_iter(objects.into_iter().map(|it| (fleet.shown_dsc(&it), it)))
             };
-            let (catalog, mut seen) = self.shared.api.state.read(look).await.map_err(|_| Gone)?;
-            held::mark(&*self.shared.api.quorum, &mut seen).await;
+            let seen = self.shared.api.state.read(look).await.map_err(|_| Gone)?;
             let now = self.shared.api.clock.moment();
-            let setting = Setting { catalog: &catalog, shown: Shown::Dsc, now };
-            let narrowed = self.lines.narrowed().await?;
-            for (object, dsc) in &seen {
-                let is_hidden =
-                    narrowed.as_ref().is_some_and(|it| !it.shows(object) || it.hides(object.uid));
-                if is_hidden || !self.wanted.takes(object) {
-                    continue;
-                }
-                let view = ObjectView::of(object, None, dsc, setting);
+            let setting = Setting { catalog: store.catalog(), shown: Shown::Dsc, now };
+            for (dsc, object) in &seen {
+                let owner = object.owner.and_then(|owner| owner_in(&store, owner));
+                let view = ObjectView::of(object, owner.as_ref().map(|it| &it.1), dsc, setting);
                 let view = Chosen::of(view, self.wanted.fields.as_ref());
-                self.write(Type::Put, Some("dsc"), Some(&view)).await?;
+                self.write(Line::about(Type::Put, "dsc", &view, self.at), self.at).await?;
             }
         }
         Ok(())

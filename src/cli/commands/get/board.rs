@@ -37,12 +37,12 @@ impl Board {
     /// Draws it until the program is ended.
     pub(super) async fn show(mut self, client: &Client, console: &Console) -> Result<(), Failure> {
         let client = fleet::patient(client)?;
-        let mut watch = client.watch(WatchQuery {
-            from: Some(self.list.revision),
+        let wanted = WatchQuery {
             kinds: Some(self.kind.clone()),
             names: self.query.names.clone(),
             ..WatchQuery::default()
-        });
+        };
+        let mut watch = client.watch(wanted).without_resuming();
         let mut clock = interval(CHANGED_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut is_stale, mut drawn) = (false, None::<Instant>);

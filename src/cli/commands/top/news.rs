@@ -80,11 +80,12 @@ fn words(error: Error) -> String {
 
 /// Lists the nodes whenever something has changed, and tells when they cannot be listed.
 async fn nodes(client: Client, kind: String, query: ListQuery, inputs: mpsc::Sender<Input>) {
-    let mut watch = client.watch(WatchQuery {
+    let wanted = WatchQuery {
         kinds: Some(kind.clone()),
         names: query.names.clone(),
         ..WatchQuery::default()
-    });
+    };
+    let mut watch = client.watch(wanted).without_resuming();
     let mut clock = interval(LIST_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut is_stale, mut listed) = (false, Instant::now());

@@ -119,7 +119,15 @@ mod tests {
     use crate::serial::{self, Fate, Op, What};
 
     fn mark(r#type: WatchKind, revision: u64) -> WatchLine {
-        WatchLine { r#type, state: None, revision, epoch: None, object: None }
+        WatchLine {
+            r#type,
+            state: None,
+            revision,
+            epoch: None,
+            resume: None,
+            left: false,
+            object: None,
+        }
     }
 
     fn put(revision: u64, value: &str) -> WatchLine {
@@ -129,7 +137,7 @@ mod tests {
         });
         let object = Some(serde_json::from_value(object).unwrap());
         let state = Some("cfg".to_owned());
-        WatchLine { r#type: WatchKind::Put, state, revision, epoch: None, object }
+        WatchLine { state, object, ..mark(WatchKind::Put, revision) }
     }
 
     fn write(value: &str, revision: u64) -> Op {

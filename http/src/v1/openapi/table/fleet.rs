@@ -122,7 +122,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..read(
             "watch",
             Path("/v1/watch"),
-            "Streams changes: every Cfg change once and in order, and the latest Dsc of each \
+            "Streams changes: every Cfg change in order, and the latest Dsc of each \
              object. Over a WebSocket, each line is one message.",
             &[
                 Answer {
