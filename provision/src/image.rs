@@ -5,13 +5,11 @@
 //! nothing is downloaded and nothing needs root.
 
 mod architecture;
-mod archive;
 pub mod blobs;
 pub mod chroot;
 pub mod cpio;
 pub(crate) mod drivers;
 mod folder;
-mod inode;
 mod kernel;
 mod layers;
 pub mod losses;

@@ -30,7 +30,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("outbound", "engine tls"),
     ("actors", "engine os template identity tls"),
     ("client", "engine identity tls types outbound"),
-    ("provision", "engine identity types client"),
+    ("provision", "engine os identity types client"),
     ("modules", "engine os template module outbound actors needs"),
     ("http", "engine os template identity tls actors types manifest outbound client provision"),
     ("testkit", "engine figure sim identity tls template actors http needs"),

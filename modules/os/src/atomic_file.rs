@@ -125,7 +125,7 @@ impl Fresh {
 
 impl Temporary {
     /// Makes a symbolic link beside `path`; see [`Fresh::tagged`].
-    pub fn link(path: &Path, tag: &str, target: &str) -> io::Result<Self> {
+    pub fn link(path: &Path, tag: &str, target: impl AsRef<Path>) -> io::Result<Self> {
         let at = fresh_name(path, tag)?;
         drop(fs::remove_file(&at));
         std::os::unix::fs::symlink(target, &at).map(|()| Self { at, placed: false })
@@ -171,7 +171,8 @@ impl Drop for Temporary {
     }
 }
 
-fn fresh_name(path: &Path, tag: &str) -> io::Result<PathBuf> {
+/// The temporary name that a writer with this tag uses for `path`.
+pub fn fresh_name(path: &Path, tag: &str) -> io::Result<PathBuf> {
     let Some(name) = path.file_name() else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path names no file"));
     };

@@ -1,5 +1,6 @@
-//! Atomic file writes, private files and subprocesses, for every crate that needs them.
+//! Atomic file writes, private files, subprocesses and tar archives.
 
+pub mod archive;
 pub mod atomic_file;
 pub mod private;
 pub mod process;

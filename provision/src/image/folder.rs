@@ -12,13 +12,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use kraken_os::archive::Inode;
 use rustix::{
     fs::{lgetxattr, llistxattr},
     io::Errno,
 };
 use tar::EntryType;
 
-use super::{inode::Inode, losses::Losses};
+use super::losses::Losses;
 
 /// The longest value of an attribute, and the longest list of names; see xattr(7).
 const XATTR_BYTES_MAX: usize = 64 << 10;

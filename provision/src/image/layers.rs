@@ -10,10 +10,11 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use flate2::bufread::MultiGzDecoder;
+use kraken_os::archive::{Archive, relative};
 use kraken_types::blob::Digest;
 use serde_json::Value as Json;
 
-use super::{architecture, archive::Archive, tree::Tree};
+use super::{architecture, tree::Tree};
 
 /// The file of a layout that leads to all others, and that of older `docker save`.
 const INDEX: &str = "index.json";
@@ -59,7 +60,7 @@ impl Source {
         let (mut archive, mut places, mut links) =
             (Archive::new(&file), BTreeMap::new(), Vec::new());
         while let Some((name, inode)) = archive.next_entry()? {
-            let name = name.display().to_string();
+            let name = relative(&name)?.display().to_string();
             if inode.kind.is_file() {
                 places.insert(name, ((&file).stream_position()?, inode.size));
             } else {

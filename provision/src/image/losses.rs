@@ -4,12 +4,10 @@
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Error, Result};
+use kraken_os::archive::{ACCESS_ACL, DEFAULT_ACL, Inode};
 
-use super::inode::Inode;
 use crate::hint::Hint as _;
 
-pub(super) const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
-pub(super) const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 /// The namespaces of extended attributes that squashfs stores.
 const NAMESPACES: [&str; 3] = ["user.", "trusted.", "security."];
 /// How many files a message names; the rest are counted.

@@ -13,10 +13,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Error, Result, ensure};
+use kraken_os::archive::Inode;
 
 use super::{
     architecture, cpio, folder,
-    inode::Inode,
     layers::{Layers, Source, decompressed, is_compressed},
     losses::Loss,
     tool::{self, Meter, Metered, ended, started},

@@ -10,14 +10,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_os::archive::{Archive, Inode, relative};
 use tar::{Builder, EntryType};
 
-use super::{
-    architecture,
-    archive::{Archive, relative},
-    inode::Inode,
-    losses::Losses,
-};
+use super::{architecture, losses::Losses};
 
 /// The prefix with which a layer deletes a file of lower layers.
 const WHITEOUT: &[u8] = b".wh.";
@@ -49,6 +45,7 @@ impl Tree {
         let layer = self.layers;
         for entry in 0.. {
             let Some((path, inode)) = archive.next_entry()? else { break };
+            let path = relative(&path)?;
             let architecture = architecture::of_file(&mut archive)?;
             let file = File { inode, origin: (layer, entry), layer, architecture };
             self.insert(&path, file, is_layer).with_context(|| format!("/{}", path.display()))?;

@@ -327,8 +327,7 @@ impl Home {
         let (path, rest) = (&access.path, without_revoked(old.bytes(), &all.contents()));
         match (&old.link, &new.link) {
             (None, Some(target)) => {
-                return Temporary::link(path, "keys", &target.to_string_lossy())?
-                    .rename(path, true);
+                return Temporary::link(path, "keys", target)?.rename(path, true);
             }
             // A copy no longer follows the shared file, so only a revocation justifies it.
             (Some(target), _) if rest == old.bytes() => {

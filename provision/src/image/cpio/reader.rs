@@ -13,13 +13,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use kraken_os::archive::{Inode, TRUNCATED, relative};
 use tar::{Builder, EntryType};
 
 use super::{FILE, FOLDER, LINK, TRAILER};
-use crate::image::{
-    archive::{TRUNCATED, relative},
-    inode::Inode,
-};
 
 const HEADER_BYTES: usize = 110;
 const ENTRY_NAME_BYTES_MAX: u32 = 4_096;

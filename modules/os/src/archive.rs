@@ -3,34 +3,39 @@
 //! The tar crate only decodes the header fields. Its own reader splits PAX records at newlines,
 //! which loses binary attributes, and does not know the three PAX formats of sparse files.
 
+mod inode;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     ffi::OsStr,
-    io::{self, Read},
+    fs::File,
+    io::{self, Error, Read, Result, Seek as _, SeekFrom},
     ops::Range,
     os::unix::ffi::OsStrExt as _,
     path::{Component, Path, PathBuf},
     str::FromStr,
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use percent_encoding::percent_decode;
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
-use super::{
-    inode::{Inode, XATTR_RECORD},
-    losses::{ACCESS_ACL, DEFAULT_ACL},
-};
+pub use self::inode::Inode;
+use self::inode::XATTR_RECORD;
 
+/// The extended attribute that holds the access list of a file.
+pub const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
+/// The extended attribute that holds the access list which a directory passes on.
+pub const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 const BLOCK_BYTES: u64 = 512;
 /// The largest extended header or sparse map.
 const HEADER_BYTES_MAX: u64 = 16 << 20;
-pub(super) const TRUNCATED: &str = "the archive is truncated; copy or create it again";
+/// The error for an archive that ends too early.
+pub const TRUNCATED: &str = "the archive is truncated; copy or create it again";
 const SPARSE_MAP: &str = "GNU.sparse.map";
 
 /// An archive. Reading from it gives the content of the current entry, with zeros for holes.
-pub(super) struct Archive<R> {
+pub struct Archive<R> {
     /// Limited to the rest of the current entry.
     input: io::Take<R>,
     padding: u64,
@@ -45,13 +50,14 @@ pub(super) struct Archive<R> {
 struct Records(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl<R: Read> Archive<R> {
-    pub(super) fn new(input: R) -> Self {
+    /// Reads an archive that is not compressed.
+    pub fn new(input: R) -> Self {
         let (global, extents) = (Records::default(), VecDeque::new());
         Self { input: input.take(0), padding: 0, global, extents, unread: 0..0 }
     }
 
-    /// Advances to the next file.
-    pub(super) fn next_entry(&mut self) -> Result<Option<(PathBuf, Inode)>> {
+    /// Advances to the next file. Its name is as the archive has it; see [`relative`].
+    pub fn next_entry(&mut self) -> Result<Option<(PathBuf, Inode)>> {
         let mut records = self.global.clone();
         while let Some(header) = self.next_header()? {
             match header.entry_type().as_byte() {
@@ -72,9 +78,9 @@ impl<R: Read> Archive<R> {
                     let short = header.path_bytes();
                     let name = records.get("GNU.sparse.name").or(records.get("path"));
                     let name = name.unwrap_or(&short);
-                    let path = relative(Path::new(OsStr::from_bytes(name)))?;
+                    let path = PathBuf::from(OsStr::from_bytes(name));
                     let inode = self.open_entry(&header, &records, name.ends_with(b"/"));
-                    let inode = inode.with_context(|| format!("/{}", path.display()))?;
+                    let inode = inode.map_err(|why| within(path.display(), why))?;
                     return Ok(Some((path, inode)));
                 }
             }
@@ -82,26 +88,37 @@ impl<R: Read> Archive<R> {
         Ok(None)
     }
 
+    /// Writes the current entry into an empty file, and keeps its holes.
+    pub fn copy_to(&mut self, mut file: &File) -> Result<()> {
+        while let Some(Range { start, end }) = self.extents.pop_front() {
+            file.seek(SeekFrom::Start(start))?;
+            let copied = io::copy(&mut self.input.by_ref().take(end - start), &mut file)?;
+            ensure(copied == end - start, TRUNCATED)?;
+        }
+        self.unread.start = self.unread.end;
+        file.set_len(self.unread.end)
+    }
+
     fn next_header(&mut self) -> Result<Option<Header>> {
         io::copy(&mut self.input, &mut io::sink())?;
-        ensure!(self.input.limit() == 0, TRUNCATED);
+        ensure(self.input.limit() == 0, TRUNCATED)?;
         let (mut block, padding) = (Vec::new(), std::mem::take(&mut self.padding));
         let input = self.input.get_mut();
         // Some tools, such as `umoci insert`, write no padding after the last file.
         let padded = io::copy(&mut input.take(padding), &mut io::sink())?;
-        ensure!(padded == 0 || padded == padding, TRUNCATED);
+        ensure(padded == 0 || padded == padding, TRUNCATED)?;
         input.take(BLOCK_BYTES).read_to_end(&mut block)?;
         if block.iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        ensure!(block.len() as u64 == BLOCK_BYTES, TRUNCATED);
+        ensure(block.len() as u64 == BLOCK_BYTES, TRUNCATED)?;
         let header = Header::from_byte_slice(&block).clone();
         // The checksum counts its own field as spaces. Old tools added signed bytes.
         block[148..156].fill(b' ');
         let unsigned: i64 = block.iter().map(|byte| i64::from(*byte)).sum();
         let signed: i64 = block.iter().map(|byte| i64::from(byte.cast_signed())).sum();
         let is_valid = header.cksum().is_ok_and(|sum| [unsigned, signed].contains(&sum.into()));
-        ensure!(is_valid, "it is damaged or not a tar archive; only gzip and zstd are supported");
+        ensure(is_valid, "it is damaged, or is not a tar archive with a supported compression")?;
         Ok(Some(header))
     }
 
@@ -112,10 +129,12 @@ impl<R: Read> Archive<R> {
 
     fn extension(&mut self, header: &Header) -> Result<Vec<u8>> {
         let (size, mut bytes) = (header.entry_size()?, Vec::new());
-        ensure!(size <= HEADER_BYTES_MAX, "a header is larger than {HEADER_BYTES_MAX} bytes");
+        if size > HEADER_BYTES_MAX {
+            return Err(invalid(format!("a header is larger than {HEADER_BYTES_MAX} bytes")));
+        }
         self.begin(size);
         self.input.read_to_end(&mut bytes)?;
-        ensure!(self.input.limit() == 0, TRUNCATED);
+        ensure(self.input.limit() == 0, TRUNCATED)?;
         Ok(bytes)
     }
 
@@ -125,7 +144,10 @@ impl<R: Read> Archive<R> {
             b'0' | b'7' | b'S' if !has_slash => (EntryType::Regular, stored),
             b'0' | b'D' => (EntryType::Directory, stored),
             b'1'..=b'6' => (header.entry_type(), 0),
-            other => bail!("tar entries of type {:?} are not supported", char::from(other)),
+            other => {
+                let kind = char::from(other);
+                return Err(invalid(format!("tar entries of type {kind:?} are not supported")));
+            }
         };
         let mut inode = records.inode(header, kind)?;
         self.begin(stored);
@@ -135,11 +157,11 @@ impl<R: Read> Archive<R> {
             let (mut end, mut total) = (0, 0);
             for pair in map.as_chunks::<2>().0.iter().filter(|pair| pair[1] > 0) {
                 let next = pair[0].checked_add(pair[1]).filter(|it| pair[0] >= end && *it <= size);
-                end = next.context("its sparse map is out of order")?;
+                end = next.ok_or_else(|| invalid("its sparse map is out of order"))?;
                 total += pair[1];
                 self.extents.push_back(pair[0]..end);
             }
-            ensure!(total == self.input.limit(), "its sparse map does not match its size");
+            ensure(total == self.input.limit(), "its sparse map does not match its size")?;
             inode.size = size;
         }
         self.unread = 0..inode.size;
@@ -154,13 +176,15 @@ impl<R: Read> Archive<R> {
                 for part in parts.iter().filter(|part| !part.is_empty()) {
                     map.extend([part.offset()?, part.length()?]);
                 }
-                io::Result::Ok(())
+                Result::Ok(())
             };
             add(&gnu.sparse)?;
             let (mut has_more, mut more) = (gnu.is_extended(), GnuExtSparseHeader::new());
             let mut input = self.input.get_mut().take(HEADER_BYTES_MAX);
             while has_more {
-                input.read_exact(more.as_mut_bytes()).context("cannot read its sparse map")?;
+                input
+                    .read_exact(more.as_mut_bytes())
+                    .map_err(|why| within("cannot read its sparse map", why))?;
                 add(more.sparse())?;
                 has_more = more.is_extended();
             }
@@ -176,7 +200,7 @@ impl<R: Read> Archive<R> {
             let numbers = records.get(SPARSE_MAP).unwrap_or_default().split(|byte| *byte == b',');
             numbers.filter(|number| !number.is_empty()).map(decimal).collect()
         };
-        Ok((decimal(size)?, map.context("cannot read its sparse map")?))
+        Ok((decimal(size)?, map.map_err(|why| within("cannot read its sparse map", why))?))
     }
 
     /// Format 1.0 has the map before the content: a count and as many pairs, one number a line.
@@ -200,7 +224,7 @@ impl<R: Read> Archive<R> {
 }
 
 impl<R: Read> Read for Archive<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         let Range { start: at, end } = self.unread;
         let next = self.extents.front().cloned().unwrap_or(end..end);
         let count = if at < next.start {
@@ -209,7 +233,7 @@ impl<R: Read> Read for Archive<R> {
             self.input.by_ref().take(next.end - at).read(buffer)?
         };
         if count == 0 && at < end && !buffer.is_empty() {
-            return Err(io::Error::other(TRUNCATED));
+            return Err(invalid(TRUNCATED));
         }
         self.unread.start += count as u64;
         if self.unread.start == next.end {
@@ -227,7 +251,8 @@ impl Records {
                 let (record, rest) = bytes.split_at_checked(decimal(length).ok()?)?;
                 Some((split(split(record.strip_suffix(b"\n")?, b' ')?.1, b'=')?, rest))
             });
-            let ((key, value), rest) = record.context("a PAX header is malformed")?;
+            let ((key, value), rest) =
+                record.ok_or_else(|| invalid("a PAX header is malformed"))?;
             // Sparse format 0.0 repeats these keys, where 0.1 has one list.
             if matches!(key, b"GNU.sparse.offset" | b"GNU.sparse.numbytes") {
                 self.0.entry(SPARSE_MAP.into()).or_default().extend(value.iter().chain(b","));
@@ -256,7 +281,9 @@ impl Records {
                 i128::from_str_radix(&format!("0{}", digits.escape_ascii()), 8).ok()
             }
         };
-        number.and_then(|it| it.try_into().ok()).with_context(|| format!("its {key} is invalid"))
+        number
+            .and_then(|it| it.try_into().ok())
+            .ok_or_else(|| invalid(format!("its {key} is invalid")))
     }
 
     fn inode(&self, header: &Header, kind: EntryType) -> Result<Inode> {
@@ -271,11 +298,14 @@ impl Records {
         };
         if kind.is_symlink() || kind.is_hard_link() {
             let short = header.link_name_bytes();
-            let target = self.get("linkpath").or(short.as_deref()).context("it has no target")?;
+            let target = self
+                .get("linkpath")
+                .or(short.as_deref())
+                .ok_or_else(|| invalid("it has no target"))?;
             inode.target = OsStr::from_bytes(target).into();
         } else if kind.is_character_special() || kind.is_block_special() {
             let device = header.device_major()?.zip(header.device_minor()?);
-            inode.device = device.context("it has no device number")?;
+            inode.device = device.ok_or_else(|| invalid("it has no device number"))?;
         }
         Ok(inode)
     }
@@ -295,11 +325,25 @@ impl Records {
                 xattrs.insert(percent_decode(name).collect(), value.clone());
             } else if let Some(name) = key.strip_prefix(b"LIBARCHIVE.xattr.") {
                 let digits = split(value, b'=').map_or(value.as_slice(), |(digits, _)| digits);
-                xattrs.insert(percent_decode(name).collect(), STANDARD_NO_PAD.decode(digits)?);
+                let value =
+                    STANDARD_NO_PAD.decode(digits).map_err(|why| invalid(why.to_string()))?;
+                xattrs.insert(percent_decode(name).collect(), value);
             }
         }
         Ok(xattrs)
     }
+}
+
+fn invalid(why: impl Into<String>) -> Error {
+    Error::new(io::ErrorKind::InvalidData, why.into())
+}
+
+fn ensure(holds: bool, otherwise: &str) -> Result<()> {
+    if holds { Ok(()) } else { Err(invalid(otherwise)) }
+}
+
+fn within(context: impl std::fmt::Display, error: Error) -> Error {
+    Error::new(error.kind(), format!("{context}: {error}"))
 }
 
 fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
@@ -308,13 +352,15 @@ fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
 }
 
 fn decimal<T: FromStr>(digits: &[u8]) -> Result<T> {
-    String::from_utf8_lossy(digits).parse().ok().context("a number is malformed")
+    String::from_utf8_lossy(digits).parse().ok().ok_or_else(|| invalid("a number is malformed"))
 }
 
-/// A path relative to the root of the image, which it must not leave.
-pub(super) fn relative(path: &Path) -> Result<PathBuf> {
+/// A name relative to the root of the archive, which it must not leave.
+pub fn relative(path: &Path) -> Result<PathBuf> {
     let climbs = path.components().any(|part| part == Component::ParentDir);
-    ensure!(!climbs, "the path {} contains `..`", path.display());
+    if climbs {
+        return Err(invalid(format!("the path {} contains `..`", path.display())));
+    }
     Ok(path.components().filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
@@ -328,7 +374,7 @@ mod tests {
         let inode = Inode { size: content.len() as u64, ..Inode::new(EntryType::Regular) };
         inode.append(&mut builder, Path::new("f"), content)?;
         let (mut archive, mut read) = (Archive::new(builder.get_ref().as_slice()), Vec::new());
-        archive.next_entry()?;
+        relative(&archive.next_entry()?.unwrap().0)?;
         archive.read_to_end(&mut read)?;
         Ok(read)
     }

@@ -1,4 +1,4 @@
-//! The metadata of one file of an image, and its encoding as a tar entry for sqfstar(1).
+//! The metadata of one file of an archive, and its encoding as a tar entry.
 
 use std::{
     collections::BTreeMap,
@@ -14,25 +14,30 @@ pub(super) const XATTR_RECORD: &str = "SCHILY.xattr.";
 
 /// A file without its name and content.
 #[derive(Debug, Clone)]
-pub(super) struct Inode {
-    pub(super) kind: EntryType,
-    pub(super) mode: u32,
-    pub(super) uid: u32,
-    pub(super) gid: u32,
+pub struct Inode {
+    /// Its type.
+    pub kind: EntryType,
+    /// Its permissions, with the setuid, setgid and sticky bits.
+    pub mode: u32,
+    /// Its owner.
+    pub uid: u32,
+    /// Its group.
+    pub gid: u32,
     /// Seconds since the Unix epoch.
-    pub(super) mtime: i64,
+    pub mtime: i64,
     /// The length of a regular file, including its holes.
-    pub(super) size: u64,
+    pub size: u64,
     /// The target of a symbolic or hard link.
-    pub(super) target: PathBuf,
+    pub target: PathBuf,
     /// The major and minor number of a device.
-    pub(super) device: (u32, u32),
-    pub(super) xattrs: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub device: (u32, u32),
+    /// Its extended attributes, by name.
+    pub xattrs: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Inode {
     /// A file of root with mode 0755, such as a directory that an archive only implies.
-    pub(super) fn new(kind: EntryType) -> Self {
+    pub fn new(kind: EntryType) -> Self {
         let (target, xattrs) = (PathBuf::new(), BTreeMap::new());
         Self {
             kind,
@@ -49,7 +54,7 @@ impl Inode {
 
     /// Appends the file to an archive. The header has no user and group names, because sqfstar
     /// would look them up on this host.
-    pub(super) fn append(
+    pub fn append(
         &self,
         to: &mut Builder<impl Write>,
         path: &Path,
