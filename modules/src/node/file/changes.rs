@@ -16,7 +16,7 @@ use kraken_engine::model::{blob::BlobRef, id::Name, resource, state::State, valu
 
 use super::{
     Keeper, LOOK_MAX, TOP, Target, WRITE_MAX,
-    disk::{Record, Staged},
+    disk::Staged,
     polling::{Busy, checksum},
     wanted::place,
 };
@@ -228,21 +228,21 @@ impl Keeper {
     async fn remove(
         self: &Arc<Self>,
         mut targets: Vec<(usize, Arc<Target>)>,
-        object: &ObjectView,
+        object: &Arc<ObjectView>,
         outcomes: &mut [Outcome],
     ) {
         targets.reverse();
         // A file stays if another resource manages it now.
-        let has_released = targets.iter().any(|(_, it)| it.is_released);
-        let wanted = if has_released { self.present_paths(object) } else { BTreeSet::new() };
-        let items =
-            targets.iter().map(|(_, it)| (it.at.clone(), (it.clone(), wanted.contains(&*it.at))));
+        let (keeper, node) = (self.clone(), object.clone());
+        let wanted = Arc::new(LazyLock::new(move || keeper.present_paths(&node)));
+        let items = targets.iter().map(|(_, it)| (it.at.clone(), it.clone()));
         let (keeper, cfg) = (self.clone(), object.cfg.clone());
         let edited = Arc::new(LazyLock::new(move || edited_files(&cfg)));
-        let work = move |at: &Path, (it, is_kept): (Arc<Target>, bool)| {
+        let work = move |at: &Path, it: Arc<Target>| {
+            keeper.folder.finish_move(&it.name, |old| wanted.contains(old))?;
             keeper.folder.announced(&it, at, || {
                 if it.is_released {
-                    let is_kept = is_kept || edited.contains(&without_links_above(at));
+                    let is_kept = wanted.contains(at) || edited.contains(&without_links_above(at));
                     keeper.folder.release(&it.name, is_kept)
                 } else {
                     keeper.folder.remove(&keeper.node, &it.name, &it.cfg)
@@ -294,7 +294,7 @@ impl Keeper {
                 Ok(Some(staged)) => {
                     systems
                         .extend(staged.device.filter(|_| !syncs).map(|it| (it, target.at.clone())));
-                    indexes.push((index, staged.device));
+                    indexes.push((index, staged.device, target.clone()));
                     files.push((target.at.clone(), (staged, target)));
                 }
                 Ok(None) => no_ops.push(index),
@@ -314,20 +314,23 @@ impl Keeper {
         };
         let results = self.mounts.run_each(files, WRITE_MAX, commit).await;
         let (unsynced, mut moved) = (self.sync(&systems).await, Vec::new());
-        for (result, (index, device)) in results.into_iter().zip(indexes) {
+        for (result, (index, device, target)) in results.into_iter().zip(indexes) {
             let result =
                 device.and_then(|it| unsynced.get(&it).cloned()).map_or(flatten(result), Err);
-            outcomes[index] =
-                result.map(|old| moved.extend(old.map(|it| (it.written.at.as_path().into(), it))));
+            moved.extend(matches!(result, Ok(true)).then_some((index, target)));
+            outcomes[index] = result.map(drop);
         }
         if !moved.is_empty() {
             // Another resource may manage the previous path now.
-            let wanted = self.present_paths(object);
-            moved.retain(|(_, old): &(_, Record)| !wanted.contains(&old.written.at));
-        }
-        let removed = self.mounts.run_each(moved, WRITE_MAX, |_, old| old.remove_created()).await;
-        for error in removed.into_iter().filter_map(Result::err) {
-            tracing::warn!(%error, "a file remains at its old path");
+            let (keeper, wanted) = (self.clone(), Arc::new(self.present_paths(object)));
+            let finish = move |_: &Path, it: Arc<Target>| {
+                keeper.folder.finish_move(&it.name, |old| wanted.contains(old))
+            };
+            let items = moved.iter().map(|(_, it)| (it.at.clone(), it.clone()));
+            let results = self.mounts.run_each(items, WRITE_MAX, finish).await;
+            for (result, (index, _)) in results.into_iter().zip(&moved) {
+                outcomes[*index] = flatten(result);
+            }
         }
         no_ops
     }

@@ -26,16 +26,16 @@ use kraken_engine::model::{
 use kraken_os::{atomic_file::Fresh, private};
 use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 
-use self::record::Origin;
+use self::record::{Origin, Record};
 pub(super) use self::{
     originals::{claim, unreachable},
-    record::Record,
     staged::Staged,
 };
 use super::{
     attributes::{Access, Attributes, Extended},
     blobs,
     observation::{self, Observation, State as Seen},
+    snapshot,
     wanted::{self, Wanted, only_reports, place, wanted},
 };
 use crate::node::file::wanted::Form;
@@ -112,6 +112,12 @@ pub(super) enum Error {
         /// Why.
         source: io::Error,
     },
+    /// It is unknown whether this module created the file.
+    #[error(
+        "the record {0:?} is damaged, so it is unknown whether Kraken created the file; \
+         delete that record, and the file if it is not wanted"
+    )]
+    Damaged(PathBuf),
     /// The ledger cannot be read or written.
     #[error("{0}")]
     Ledger(String),
@@ -153,6 +159,7 @@ impl Error {
             Self::InTheWay { .. }
             | Self::NotRegular { .. }
             | Self::Unsaved { .. }
+            | Self::Damaged(_)
             | Self::Ledger(_) => false,
             Self::OnlyReported { .. } => true,
             Self::Io { source, .. } => {
@@ -200,12 +207,18 @@ impl Folder {
     }
 
     fn compare(&self, name: &Name, wanted: Wanted, records: bool) -> Observation {
-        let mut record = self.record(name);
+        let mut record = match self.read_record(name) {
+            Ok(record) => record,
+            Err(error) => {
+                return Observation::unknown(wanted.at.display().to_string(), error.to_string());
+            }
+        };
         let moved = record.take_if(|record| record.written.at != wanted.at);
         let found = match look_for(&wanted, record.as_ref().map(|it| &it.written)) {
             Ok(found) => found,
             Err(error) => Found::Other(format!("unreadable: {error}")),
         };
+        record.take_if(|it| found == Found::Nothing && self.is_only_intended(name, it));
         let observation =
             Observation::of(&found, &wanted, record.as_ref().map(|record| &record.written));
         let (Found::File(file) | Found::Directory(file) | Found::Link(file)) = found else {
@@ -214,15 +227,18 @@ impl Folder {
         let is_as_wanted = observation.spec.as_ref() == Some(&wanted.spec);
         let is_interrupted = record.as_ref().is_some_and(|it| it.unfinished) && !is_as_wanted;
         // Only a step removes the file at the previous path.
-        let is_moving =
-            records && is_as_wanted && moved.is_some_and(|it| it.is_left_for(&wanted.at));
+        let is_moving = records
+            && is_as_wanted
+            && moved.as_ref().or(record.as_ref()).is_some_and(|it| it.is_left_for(&wanted.at));
         if is_interrupted || is_moving {
             return Observation::unfinished(observation.at);
         }
         if records && observation.state == Some(Seen::Present) {
             let held = record.as_ref().map(|record| record.written.clone());
             let written = held.filter(|_| !is_as_wanted).unwrap_or(wanted);
-            let mut now = Record::after(record.as_ref(), written, Origin::Adopted, false);
+            let before = record.as_ref().or(moved.as_ref());
+            let mut now = Record::after(before, written, Origin::Adopted, false);
+            now.previous.retain(|it| it.is_left_for(&now.written.at));
             now.had = Some(file.access);
             let leaving = lock(&self.leaving);
             if record.as_ref() != Some(&now) && !leaving.contains(name.as_str()) {
@@ -238,6 +254,11 @@ impl Folder {
         Some(self.record(name)?.written.at)
     }
 
+    /// Whether a file has a record, or may have one.
+    pub(super) fn has_record(&self, name: &Name) -> bool {
+        self.record_path(name).try_exists().unwrap_or(true)
+    }
+
     /// The directory of the records.
     pub(super) fn records(&self) -> &Path {
         &self.records
@@ -245,10 +266,31 @@ impl Folder {
 
     /// Stops managing a file. It is removed if it was created here, is unchanged and not kept.
     pub(super) fn release(&self, name: &Name, is_kept: bool) -> Result<(), Error> {
-        if let Some(record) = self.record(name).filter(|_| !is_kept) {
-            record.remove_created();
+        match self.read_record(name)? {
+            _ if is_kept => {}
+            Some(record) => record.remove_created()?,
+            None if self.has_record(name) => return Err(Error::Damaged(self.record_path(name))),
+            None => {}
         }
         self.remove_record(name)
+    }
+
+    /// Removes the files that were created at previous paths, and then their records. A file stays
+    /// if another resource `is_managed` there.
+    pub(super) fn finish_move(
+        &self,
+        name: &Name,
+        is_managed: impl Fn(&Path) -> bool,
+    ) -> Result<(), Error> {
+        let Some(mut record) = self.read_record(name)?.filter(|it| !it.previous.is_empty()) else {
+            return Ok(());
+        };
+        for old in std::mem::take(&mut record.previous) {
+            if !is_managed(&old.written.at) && old.is_left_for(&record.written.at) {
+                old.remove_created()?;
+            }
+        }
+        self.write_record(name, &record, true)
     }
 
     /// Saves a file and removes it, whatever it holds.
@@ -291,22 +333,35 @@ impl Folder {
         digest_of_record(&self.records.join(format!("{name}.json")))
     }
 
-    /// What is on record. A record that cannot be read is as none: then what is found and is not
-    /// as asked counts as drift, which is the careful side.
+    /// What is on record. A damaged record is as none: then what is found and is not as asked
+    /// counts as drift, which is the careful side.
+    fn read_record(&self, name: &Name) -> Result<Option<Record>, Error> {
+        let path = self.record_path(name);
+        let record: Option<Record> = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).ok(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(source) => return Err(Error::Io { what: "read", path, source }),
+        };
+        Ok(record.filter(|it| it.version == record::VERSION))
+    }
+
+    /// The same where nothing is forgotten if it cannot be read.
     fn record(&self, name: &Name) -> Option<Record> {
-        let bytes = fs::read(self.record_path(name)).ok()?;
-        let record: Record = serde_json::from_slice(&bytes).ok()?;
-        (record.version == record::VERSION).then_some(record)
+        self.read_record(name).ok().flatten()
+    }
+
+    fn write_record(&self, name: &Name, record: &Record, syncs: bool) -> Result<(), Error> {
+        let (path, bytes) =
+            (self.record_path(name), serde_json::to_vec(record).unwrap_or_default());
+        let written =
+            Fresh::beside(&path, &bytes).and_then(|it| it.close(syncs)?.rename(&path, syncs));
+        written.map_err(|source| Error::Io { what: "write", path, source })
     }
 
     fn put_record(&self, name: &Name, record: &Record, syncs: bool) {
-        let bytes = serde_json::to_vec(record).unwrap_or_default();
-        let path = self.record_path(name);
-        if let Err(error) =
-            Fresh::beside(&path, &bytes).and_then(|it| it.close(syncs)?.rename(&path, syncs))
-        {
+        if let Err(error) = self.write_record(name, record, syncs) {
             // The file itself is as asked; the next look puts that on record.
-            tracing::warn!(?path, %error, "cannot write a record");
+            tracing::warn!(%error, "cannot write a record");
         }
     }
 
@@ -419,7 +474,13 @@ fn is_nothing(error: &io::Error) -> bool {
 }
 
 fn is_unchanged(written: &Wanted) -> bool {
-    look_for(written, None).is_ok_and(|it| observation::difference(&it, written).is_none())
+    is_as_written(written).unwrap_or(false)
+}
+
+fn is_as_written(written: &Wanted) -> io::Result<bool> {
+    // A socket cannot be opened.
+    Ok(!snapshot::is_special(&written.at)
+        && observation::difference(&look_for(written, None)?, written).is_none())
 }
 
 /// Whether the file has this content, whatever its owner and mode are.

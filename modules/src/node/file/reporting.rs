@@ -27,10 +27,11 @@ impl Keeper {
                 }
                 return seen;
             }
-            let state = keeper
-                .folder
-                .recorded_place(&it.name)
-                .map_or(FileState::Absent, |_| FileState::Present);
+            let state = if keeper.folder.has_record(&it.name) {
+                FileState::Present
+            } else {
+                FileState::Absent
+            };
             Observation::of_state(state, at.display().to_string())
         };
         let seen = self

@@ -280,7 +280,7 @@ impl Folder {
             original.body = Body::File(None);
         }
         let record = self.record_of(name, revert, &route);
-        let is_ours = record.is_some_and(|it| it.is_intact(&route.path));
+        let is_ours = record.is_some_and(|it| it.is_intact(&route.path).unwrap_or(false));
         let was_directory = found.as_ref().map(|it| it.body == Body::Directory);
         if let Some(found) = found.filter(|_| !is_ours) {
             let (name, identity) = (name.to_string(), revert.identity.clone());
@@ -362,7 +362,7 @@ impl Folder {
             && !resource::is_observed(&target.cfg, &target.prefix())
             && (target.is_released
                 || target.cfg.text(&(target.prefix() + "onLeave")) != Some("KEEP"));
-        (is_left && record.removable().any(|it| it.path == *at)).then(|| at.clone())
+        (is_left && record.removable().flatten().any(|it| it.path == *at)).then(|| at.clone())
     }
 
     /// Whether this or another module has written a secret into a file.

@@ -1,7 +1,7 @@
 //! What was last written of a file, and whether this module created it. Everything here blocks.
 
 use std::{
-    fs,
+    fs, io,
     os::unix::fs::MetadataExt as _,
     path::Path,
     time::{SystemTime, UNIX_EPOCH},
@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{has_content, is_unchanged};
+use super::{Error, has_content, is_as_written, is_nothing};
 use crate::{
     node::file::{
         attributes::Access,
@@ -32,7 +32,7 @@ pub(in crate::node::file) struct Record {
     /// Its owner and mode when it was last observed. It gets them back if somebody removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) had: Option<Access>,
-    /// Whether it is being overwritten in place.
+    /// Whether it is being created or overwritten in place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) unfinished: bool,
     #[serde(default)]
@@ -52,6 +52,9 @@ pub(in crate::node::file) struct Record {
     /// The records of the files that the same path has led to before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     elsewhere: Vec<Self>,
+    /// The records of its previous paths, until the files that were created there are gone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) previous: Vec<Self>,
 }
 
 /// What decides whether the followers of a file are outdated.
@@ -89,7 +92,11 @@ impl Record {
         changes_bytes: bool,
     ) -> Self {
         let (location, written) = (Location::of(&wanted.at), wanted.clone().for_record());
-        let before = before.filter(|it| it.written.at == written.at);
+        let (here, previous): (Vec<_>, Vec<_>) =
+            before.into_iter().flat_map(Self::paths).partition(|it| it.written.at == written.at);
+        let previous = previous.into_iter().filter(|it| !it.is_unmanaged);
+        let previous = previous.map(|it| Self { previous: Vec::new(), ..it.clone() }).collect();
+        let before = here.first().copied();
         let has_same_bytes = |old: &&Self| match (&old.written, wanted.keeps_content) {
             (_, true) => true,
             (old, _) if old.keeps_content => !changes_bytes,
@@ -109,9 +116,11 @@ impl Record {
             None => origin,
         };
         let others = before.filter(|it| !it.is_unmanaged).into_iter().flat_map(Self::all);
-        let elsewhere = others
-            .filter(|it| !it.is_in(&location))
-            .map(|it| Self { elsewhere: Vec::new(), ..it.clone() });
+        let elsewhere = others.filter(|it| !it.is_in(&location)).map(|it| Self {
+            elsewhere: Vec::new(),
+            previous: Vec::new(),
+            ..it.clone()
+        });
         Self {
             version: VERSION,
             had: before.and_then(|it| it.had),
@@ -120,6 +129,7 @@ impl Record {
             origin,
             born: same.and_then(|it| it.born),
             elsewhere: elsewhere.take(ELSEWHERE).collect(),
+            previous,
             location: Some(location),
             content: Some(Content { digest, changed_at }),
             written,
@@ -143,11 +153,16 @@ impl Record {
 
     /// Notes that Cfg no longer enforces the file. Only an undo removes one that `is_observed`.
     pub(super) fn unmanaged(mut self, is_observed: bool) -> Self {
-        (self.is_unmanaged, self.elsewhere) = (true, Vec::new());
+        (self.is_unmanaged, self.elsewhere, self.previous) = (true, Vec::new(), Vec::new());
         if !is_observed {
             self.origin = self.origin.min(Origin::Replaced);
         }
         self
+    }
+
+    /// The records of its present path and of the previous ones.
+    fn paths(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(&self.previous)
     }
 
     fn all(&self) -> impl Iterator<Item = &Self> {
@@ -169,33 +184,40 @@ impl Record {
     }
 
     /// Whether the file at `path` is as it was written. One without declared content must be empty.
-    pub(super) fn is_intact(&self, path: &Path) -> bool {
-        is_unchanged(&Wanted { at: path.to_owned(), keeps_content: false, ..self.written.clone() })
+    pub(super) fn is_intact(&self, path: &Path) -> io::Result<bool> {
+        is_as_written(&Wanted { at: path.to_owned(), keeps_content: false, ..self.written.clone() })
     }
 
     /// The files that this module created and nobody has changed. No others are removed unasked.
-    pub(super) fn removable(&self) -> impl Iterator<Item = Route> {
+    /// One that cannot be read is an error.
+    pub(super) fn removable(&self) -> impl Iterator<Item = io::Result<Route>> {
         self.all().filter(|it| it.origin == Origin::Created).filter_map(|it| {
             let at = &it.written.at;
-            let route = it.location.clone().unwrap_or_else(|| Location::of(at)).route(at)?;
-            (!it.is_displaced(&route.path) && it.is_intact(&route.path)).then_some(route)
+            let route = it.location.clone().unwrap_or_else(|| Location::of(at)).route(at);
+            let route = route.filter(|route| !it.is_displaced(&route.path))?;
+            it.is_intact(&route.path).map(|is_intact| is_intact.then_some(route)).transpose()
         })
     }
 
-    /// Whether a move to `path` leaves such a file behind. `path` may be another name of it.
+    /// Whether a move to `path` may leave such a file behind. `path` may be another name of it.
     pub(super) fn is_left_for(&self, path: &Path) -> bool {
         let inode = |path: &Path| fs::symlink_metadata(path).ok().map(|it| (it.dev(), it.ino()));
-        let left: Vec<_> = self.removable().map(|it| inode(&it.path)).collect();
-        !self.is_unmanaged && !left.is_empty() && !left.contains(&inode(path))
+        self.paths().filter(|it| it.written.at != path && !it.is_unmanaged).any(|old| {
+            let left: io::Result<Vec<_>> = old.removable().map(|it| Ok(inode(&it?.path))).collect();
+            !left.is_ok_and(|it| it.is_empty() || it.contains(&inode(path)))
+        })
     }
 
     /// Removes those files. A directory stays unless it is empty.
-    pub(in crate::node::file) fn remove_created(&self) {
-        for route in self.removable() {
-            if let Err(error) = remove(&route.path) {
-                tracing::warn!(path = ?self.written.at, %error, "cannot remove a created file");
-            }
-        }
+    pub(super) fn remove_created(&self) -> Result<(), Error> {
+        self.removable().try_for_each(|route| match route.and_then(|it| remove(&it.path)) {
+            Err(it) if is_nothing(&it) || it.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+            removed => removed.map_err(|source| Error::Io {
+                what: "remove",
+                path: self.written.at.clone(),
+                source,
+            }),
+        })
     }
 
     /// Whether a secret was written to this path, in any spelling.
@@ -211,6 +233,6 @@ impl Record {
 }
 
 /// Removes a file, a link or an empty directory.
-pub(super) fn remove(path: &Path) -> std::io::Result<()> {
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
 }

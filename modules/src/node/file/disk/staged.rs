@@ -10,7 +10,7 @@ use std::{
 
 use kraken_engine::model::{id::Name, state::State};
 use kraken_os::{
-    atomic_file::{Fresh, Temporary},
+    atomic_file::{Fresh, Temporary, fresh_name},
     private,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -27,8 +27,8 @@ use crate::node::file::{
 pub(in crate::node::file) struct Staged {
     name: Name,
     wanted: Wanted,
-    /// The record of its previous path, if it moves.
-    moved: Option<Record>,
+    /// Whether the record must be in place first, as only it says what an undo has to remove.
+    records_first: bool,
     /// Its new record.
     next: Record,
     /// Its Cfg, if it replaces something that may have to be saved.
@@ -69,6 +69,7 @@ impl Folder {
     ) -> Result<Option<Staged>, Error> {
         let wanted = wanted(node, name, cfg, &self.root)?;
         let (path, mut existing) = (wanted.at.clone(), fs::symlink_metadata(&wanted.at).ok());
+        let keeps_previous = cfg.text(&format!("/files/{name}/onLeave")) == Some("KEEP");
         if existing.is_some() || only_reports(name, cfg) {
             let observation = self.compare(name, wanted.clone(), true);
             if let Some(drift) = observation.drift.filter(|_| only_reports(name, cfg)) {
@@ -77,11 +78,13 @@ impl Folder {
             if observation.spec.as_ref() == Some(&wanted.spec) {
                 return Ok(None);
             }
-            let moved =
-                self.record(name).filter(|it| it.written.at != path && is_unchanged(&wanted));
-            if moved.is_some() {
-                let moved = moved.filter(|_| !keeps_previous(name, cfg));
-                return self.adopt(name, wanted, moved, syncs).map(Some);
+            let is_moving = |it: &Record| it.written.at != path || !it.previous.is_empty();
+            if let Some(moved) = self.read_record(name)?.filter(is_moving)
+                && is_unchanged(&wanted)
+            {
+                let mut next = Record::after(Some(&moved), wanted.clone(), Origin::Adopted, false);
+                next.previous.retain(|_| !keeps_previous);
+                return self.adopt(name, wanted, next, syncs).map(Some);
             }
         }
         let failed = |what, source| Error::Io { what, path: path.clone(), source };
@@ -102,9 +105,10 @@ impl Folder {
         let replaces =
             (existing.is_some() && !is_in_place).then(|| cfg.section(&format!("/files/{name}/")));
         let origin = if existing.is_some() { Origin::Adopted } else { Origin::Created };
-        let mut staged = Staged { replaces, ..self.prepare(name, wanted, origin, syncs)? };
-        staged.moved.take_if(|_| keeps_previous(name, cfg));
-        Ok(Some(staged))
+        Ok(Some(Staged {
+            replaces,
+            ..self.prepare(name, wanted, (origin, keeps_previous), syncs)?
+        }))
     }
 
     /// Stages only the record of a file that has moved to a path where it is already as desired.
@@ -112,16 +116,15 @@ impl Folder {
         &self,
         name: &Name,
         wanted: Wanted,
-        moved: Option<Record>,
+        next: Record,
         syncs: bool,
     ) -> Result<Staged, Error> {
-        let next = Record::after(None, wanted.clone(), Origin::Adopted, false);
         let (path, bytes) = (self.record_path(name), serde_json::to_vec(&next).unwrap_or_default());
         let record = Fresh::beside(&path, &bytes).and_then(|it| it.close(syncs));
         Ok(Staged {
             name: name.clone(),
             wanted,
-            moved,
+            records_first: true,
             next,
             replaces: None,
             file: Ok(None),
@@ -142,7 +145,7 @@ impl Folder {
     ) -> Result<bool, Error> {
         let is_ours = || {
             let record = self.record(name).filter(|it| !it.is_unmanaged && !wanted.keeps_content);
-            record.is_some_and(|it| it.removable().any(|it| it.path == wanted.at))
+            record.is_some_and(|it| it.removable().flatten().any(|it| it.path == wanted.at))
         };
         match check_type(found, wanted) {
             Err(_) if is_ours() => Ok(true),
@@ -155,21 +158,38 @@ impl Folder {
         &self,
         name: &Name,
         wanted: Wanted,
-        origin: Origin,
+        (origin, keeps_previous): (Origin, bool),
         syncs: bool,
     ) -> Result<Staged, Error> {
-        let (before, record_path) = (self.record(name), self.record_path(name));
+        let (before, record_path) = (self.read_record(name)?, self.record_path(name));
         let exists = origin != Origin::Created;
         let changes_content = !exists || !has_content(&wanted);
         let mut next = Record::after(before.as_ref(), wanted.clone(), origin, changes_content);
         if !wanted.keeps_content {
             next.origin = next.origin.max(Origin::Replaced);
         }
-        let tag = format!("{:016x}", xxh3_64(record_path.as_os_str().as_encoded_bytes()));
+        next.previous.retain(|_| !keeps_previous);
+        let is_known = before.as_ref().is_some_and(|it| {
+            it.written.at == wanted.at && it.origin == next.origin && !it.is_unmanaged
+        });
+        let records_first = !is_known && !exists;
+        // These have no temporary name.
+        let is_created_now =
+            records_first && !exists && (wanted.keeps_content || wanted.form == Form::Directory);
+        if is_created_now {
+            let mut intent = next.clone();
+            intent.unfinished = true;
+            self.write_record(name, &intent, syncs)?;
+        }
+        let tag = self.tag(name);
         let regular =
             before.as_ref().filter(|it| !matches!(it.written.form, Form::Directory | Form::Link));
         let failed = |what, source| Error::Io { what, path: wanted.at.clone(), source };
-        let file = match create(&wanted, &self.blobs, &tag, regular.and_then(|it| it.had), syncs) {
+        let file = create(&wanted, &self.blobs, &tag, regular.and_then(|it| it.had), syncs);
+        if is_created_now && file.is_err() {
+            self.withdraw(name, &wanted.at, before.as_ref())?;
+        }
+        let file = match file {
             // It must never reach the step that overwrites a file in place.
             Err(error) if wanted.keeps_content => {
                 return Err(failed(
@@ -185,15 +205,20 @@ impl Folder {
         let temporary = file.as_ref().ok().and_then(Option::as_ref);
         let metadata = fs::symlink_metadata(temporary.map_or(&*wanted.at, Temporary::path)).ok();
         let bytes = serde_json::to_vec(&next.with(metadata.as_ref())).unwrap_or_default();
-        // Without it, the next observation records the file.
-        let record = Fresh::tagged(&record_path, &tag, &bytes).and_then(|it| it.close(syncs)).ok();
-        let moved = before.filter(|it| it.written.at != wanted.at && !it.is_unmanaged);
+        let record = match Fresh::tagged(&record_path, &tag, &bytes).and_then(|it| it.close(syncs))
+        {
+            Err(source) if records_first || !next.previous.is_empty() => {
+                return Err(Error::Io { what: "write", path: record_path, source });
+            }
+            // Without it, the next observation records the file.
+            record => record.ok(),
+        };
         let is_private = metadata.as_ref().is_some_and(|it| private::is_private(it.mode()));
         let (name, device) = (name.clone(), metadata.map(|it| it.dev()));
         Ok(Staged {
             name,
             wanted,
-            moved,
+            records_first,
             next,
             replaces: None,
             file,
@@ -204,14 +229,37 @@ impl Folder {
         })
     }
 
-    /// The second step. Returns the record of the previous path, if the file has moved.
-    pub(in crate::node::file) fn commit(
-        &self,
-        staged: Staged,
-        syncs: bool,
-    ) -> Result<Option<Record>, Error> {
-        let Staged { name, wanted, moved, mut next, replaces, file, record, .. } = staged;
+    /// What the temporary names of a file and of its record contain.
+    fn tag(&self, name: &Name) -> String {
+        format!("{:016x}", xxh3_64(self.record_path(name).as_os_str().as_encoded_bytes()))
+    }
+
+    /// Whether a missing file was never put in place, because a crash came after its record.
+    pub(super) fn is_only_intended(&self, name: &Name, record: &Record) -> bool {
+        let temporary = fresh_name(&record.written.at, &self.tag(name));
+        record.unfinished || temporary.and_then(fs::symlink_metadata).is_ok()
+    }
+
+    /// Goes back to the record from `before` a creation that has failed, unless it has left a file.
+    /// If somebody else creates that later, an undo must leave it.
+    fn withdraw(&self, name: &Name, at: &Path, before: Option<&Record>) -> Result<(), Error> {
+        if at.symlink_metadata().is_ok() {
+            return Ok(());
+        }
+        before.map_or_else(|| self.remove_record(name), |it| self.write_record(name, it, true))
+    }
+
+    /// The second step. Returns whether a move has yet to be [finished](Self::finish_move).
+    pub(in crate::node::file) fn commit(&self, staged: Staged, syncs: bool) -> Result<bool, Error> {
+        let Staged { name, wanted, records_first, mut next, replaces, file, mut record, .. } =
+            staged;
         replaces.map(|cfg| self.save(&name, &wanted.at, &cfg, Some(&wanted))).transpose()?;
+        let before = records_first.then(|| self.read_record(&name)).transpose()?;
+        if let Some(record) = record.take_if(|_| records_first) {
+            let path = self.record_path(&name);
+            let renamed = record.rename(&path, syncs);
+            renamed.map_err(|source| Error::Io { what: "write", path, source })?;
+        }
         let renamed = file.and_then(|file| file.map_or(Ok(()), |it| it.rename(&wanted.at, syncs)));
         let written = renamed.or_else(|error| {
             let may_overwrite = wanted.form != Form::Link && writing::is_only_in_the_way(&error);
@@ -228,16 +276,15 @@ impl Folder {
                 Ownership { mode, owner: (wanted.uid, wanted.gid) },
             )
         });
+        if let Some(before) = before.filter(|_| written.is_err()) {
+            self.withdraw(&name, &wanted.at, before.as_ref())?;
+        }
         written.map_err(|source| Error::Io { what: "write", path: wanted.at.clone(), source })?;
         if let Some(Err(error)) = record.map(|it| it.rename(&self.record_path(&name), syncs)) {
             tracing::warn!(%name, %error, "cannot write a record");
         }
-        Ok(moved)
+        Ok(!next.previous.is_empty())
     }
-}
-
-fn keeps_previous(name: &Name, cfg: &State) -> bool {
-    cfg.text(&format!("/files/{name}/onLeave")) == Some("KEEP")
 }
 
 /// Refuses a path that holds something which the desired file must not replace.
