@@ -3,6 +3,7 @@
 
 mod edits;
 mod private;
+mod records;
 
 use std::path::Path;
 

@@ -2,13 +2,16 @@
 
 mod access;
 mod archive;
+mod formats;
 mod overlap;
+mod record;
+mod single;
+mod versions;
 
 use std::{
     cell::RefCell,
     collections::BTreeMap,
     fs::{self, File, Metadata},
-    io::{self, Read},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
@@ -16,25 +19,30 @@ use std::{
 
 use kraken_actors::module::{
     Kit, Resource,
-    resource::{Actual, Instance, Place, ResourceType, Result, Setting, Values, would_fail},
+    resource::{
+        Actual, Instance, OnLeave, Place, ResourceType, Result, Saved, Setting, Values,
+        ledger::{Ledger, STATE},
+        would_fail,
+    },
 };
-use kraken_engine::model::{manifest::Type, value::Value};
-use kraken_os::atomic_file::Fresh;
+use kraken_engine::model::{manifest::Type, resource::is_leaving, value::Value};
 use kraken_outbound::download::download;
-use serde::{Deserialize, Serialize};
 
 use self::{
     access::Access,
-    archive::{Item, Items, Tree},
+    archive::{Copies, Tree},
     overlap::Others,
+    record::{Record, Unpacking},
+    single::{open_file, place, put_back},
+    versions::{Source, Versions},
 };
 use super::{
     config_file,
-    target::{self, Target, aside, check_path, copy_attributes, digest, found},
+    target::{Target, aside, check_path, digest, found},
     values,
 };
 use crate::{
-    runtime::{SPLITS_HARD_LINKS, obstacles, tool},
+    runtime::{SPLITS_HARD_LINKS, obstacles},
     sha256::checksum,
 };
 
@@ -42,9 +50,7 @@ use crate::{
 const WORK_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long a file system may take to describe the files.
 const STAT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The first bytes, the file extension and the program of each compression besides gzip.
-const COMPRESSIONS: [(&[u8], &str, &str); 3] =
-    [(b"\xFD7zXZ", "xz", "xz"), (b"BZh", "bz2", "bzip2"), (b"\x28\xB5\x2F\xFD", "zst", "zstd")];
+const NO_COPY: &str = "no copy of its earlier content was saved";
 
 /// What changes with the content of a file: its inode, its length and its change time.
 type Stamp = (u64, u64, i64, i64);
@@ -55,77 +61,22 @@ pub(super) struct Downloads {
     checksums: RefCell<BTreeMap<PathBuf, (Stamp, String)>>,
 }
 
-/// What was last unpacked into a directory.
-#[derive(Default, Serialize, Deserialize)]
-struct Record {
-    /// Empty if unpacking has failed.
-    sha256: String,
-    strip: usize,
-    access: Access,
-    has_created: bool,
-    items: Items,
-}
-
 fn path(download: &Instance) -> Result<&Path> {
     Ok(check_path(download.text("path").unwrap_or(&download.name))?)
 }
 
-fn strip(download: &Instance) -> usize {
-    let count = download.value("stripComponents").and_then(Value::as_int);
-    count.and_then(|it| it.try_into().ok()).unwrap_or(0)
+fn strip(download: &Instance) -> Option<usize> {
+    download.value("stripComponents")?.as_int()?.try_into().ok()
+}
+
+fn saves(download: &Instance) -> bool {
+    download.flag("save") != Some(false)
 }
 
 async fn access(download: &Instance) -> Result<Access> {
     let mode = download.text("mode").map(|it| u32::from_str_radix(it, 8)).transpose()?;
     let owner = download.text("owner").unwrap_or_default().to_owned();
     Ok(aside(path(download)?, STAT_TIMEOUT, move |_| Access::new(mode, &owner)).await?)
-}
-
-fn open_file(path: &Path) -> io::Result<Option<File>> {
-    found(Target::find(path, false))?.map_or(Ok(None), |it| it.file())
-}
-
-fn open_tree(path: &Path) -> io::Result<Option<Tree>> {
-    let folder = found(Target::find(path, false).and_then(|it| target::pin(&it.path())))?;
-    match folder {
-        Some(it) if !it.metadata()?.is_dir() => Err(io::ErrorKind::NotADirectory.into()),
-        folder => Ok(folder.map(Tree)),
-    }
-}
-
-/// Copies a verified download into its place.
-fn place(source: &Path, path: &Path, access: Access) -> io::Result<()> {
-    let target = Target::find(path, true)?;
-    let new = Fresh::tagged(&target.path(), "download", b"")?;
-    io::copy(&mut File::open(source)?, &mut new.file())?;
-    match target.file()? {
-        Some(old) => copy_attributes(&old, new.file())?,
-        None => Access { mode: Some(0o644), ..Access::default() }.give(new.file())?,
-    }
-    access.give(new.file())?;
-    new.place(&target.path())
-}
-
-/// Turns an archive into one that [`archive`] reads, in the same place.
-async fn convert(file: &Path) -> Result {
-    let mut start = Vec::new();
-    File::open(file)?.take(8).read_to_end(&mut start)?;
-    if let Some((_, extension, program)) = COMPRESSIONS.iter().find(|it| start.starts_with(it.0)) {
-        let packed = file.with_extension(extension);
-        fs::rename(file, &packed)?;
-        tool::run_within(&[program, "-d", &*packed.to_string_lossy()], WORK_TIMEOUT).await?;
-    } else if start.starts_with(b"PK\x03\x04") {
-        let folder = file.with_extension("unzipped");
-        let [from, to] = [file, &folder].map(Path::to_string_lossy);
-        tool::run_within(&["unzip", "-q", "-o", &from, "-d", &to], WORK_TIMEOUT).await?;
-        let pack = move |file: &Path| {
-            let mut builder = tar::Builder::new(File::create(file)?);
-            builder.follow_symlinks(false);
-            builder.append_dir_all("", folder).and_then(|()| builder.finish())
-        };
-        aside(file, WORK_TIMEOUT, pack).await?;
-    }
-    Ok(())
 }
 
 impl Downloads {
@@ -141,8 +92,9 @@ impl Downloads {
         let mode = Setting::text("The permissions, such as 0755.").pattern("[0-7]{3,4}");
         let owner = Setting::text("USER, USER:GROUP or :GROUP, by name or number.");
         let strip = "How many leading components are removed from each name in the archive.";
+        let save = "Whether the files that it replaces are saved; true by default.";
         ResourceType::new("downloads")
-            .irreversible()
+            .on_leave(OnLeave::Keep)
             .parallel(4)
             .timeout(Duration::from_hours(1))
             .poll(Duration::from_secs(30))
@@ -153,20 +105,70 @@ impl Downloads {
             .setting("owner", owner.refers_to("users").refers_to("userGroups"))
             .setting("unpack", Setting::new(Type::Bool, "Whether it is an archive.").parameter())
             .setting("stripComponents", Setting::new(Type::Int { min: 0, max: 64 }, strip))
+            .setting("save", Setting::new(Type::Bool, save).parameter().irreversible())
     }
 
     fn own_path(&self, download: &Instance, extension: &str) -> PathBuf {
         self.data.join(digest(&download.identity)).with_extension(extension)
     }
 
-    fn record(&self, download: &Instance) -> Result<Option<Record>> {
-        let bytes = config_file::read(self.own_path(download, "json"))?;
-        Ok(bytes.and_then(|it| serde_json::from_slice(&it).ok()))
+    fn record(&self, download: &Instance) -> Result<Record> {
+        Ok(Record::read(&self.own_path(download, "json"))?.unwrap_or_default())
     }
 
-    fn is_archive(&self, download: &Instance) -> bool {
-        let is_known = || !download.is_present && self.own_path(download, "json").exists();
-        download.flag("unpack").unwrap_or_else(is_known)
+    fn versions(&self, download: &Instance) -> Versions {
+        Versions(self.own_path(download, "saved"))
+    }
+
+    fn copies(&self, download: &Instance) -> Copies {
+        Copies::beside(&self.own_path(download, "json"))
+    }
+
+    /// One that is absent need not say so, and one that has left or is restored cannot.
+    async fn is_archive(&self, download: &Instance) -> Result<bool> {
+        let is_declared = download.is_present && download.value("url").is_some();
+        if let Some(unpacks) = download.flag("unpack").or(is_declared.then_some(false)) {
+            return Ok(unpacks);
+        }
+        // It may go before anything was unpacked.
+        let goes = download.is_undone || is_leaving(&download.node.cfg, download.prefix());
+        Ok(self.own_path(download, "json").try_exists()?
+            || goes && aside(path(download)?, STAT_TIMEOUT, |it| Ok(it.is_dir())).await?)
+    }
+
+    /// Where a version comes from. One that is restored has only the settings in the ledger.
+    async fn source(&self, download: &Instance) -> Result<Source> {
+        let (access, strip) = (access(download).await?, strip(download));
+        if let Some(url) = download.text("url") {
+            return Ok(Source { url: url.to_owned(), strip: strip.unwrap_or(0), access });
+        }
+        let known = self.versions(download).source(download.required("sha256")?)?.ok_or(NO_COPY)?;
+        let access = Access {
+            mode: access.mode.or(known.access.mode),
+            uid: access.uid.or(known.access.uid),
+            gid: access.gid.or(known.access.gid),
+        };
+        Ok(Source { url: known.url, strip: strip.unwrap_or(known.strip), access })
+    }
+
+    /// Forgets the versions that the ledger no longer has.
+    fn trim(&self, download: &Instance) -> Result {
+        let all = Ledger::open(&self.data)?.list(&Self::declaration(), &download.identity);
+        let sums = all.iter().filter_map(|it| it.settings.get("sha256").map(String::as_str));
+        let sums = sums.chain(download.text("sha256")).map(str::to_ascii_lowercase).collect();
+        if !all.is_empty() {
+            self.versions(download).retain(&sums)?;
+        }
+        Ok(())
+    }
+
+    /// Saves the single file that is about to be replaced or removed.
+    async fn save_file(&self, download: &Instance) -> Result {
+        self.trim(download)?;
+        let versions = saves(download).then(|| self.versions(download));
+        let Some(versions) = versions else { return Ok(()) };
+        let save = move |it: &Path| open_file(it)?.map_or(Ok(()), |it| versions.save(&it));
+        Ok(aside(path(download)?, WORK_TIMEOUT, save).await?)
     }
 
     /// The checksum and the metadata of the file at a path.
@@ -205,22 +207,28 @@ impl Downloads {
     }
 
     async fn observe_tree(&self, download: &Instance) -> Result<Actual> {
-        let record = self.record(download)?.filter(|it| !it.items.is_empty());
-        let Some(record) = record else { return Ok(Actual::absent()) };
+        let record = self.record(download)?;
+        if record.is_empty() {
+            return Ok(Actual::absent());
+        }
+        let is_lost = !download.is_present && !download.is_enforced && record.lacks_copies();
         let Record { sha256, strip, access: given, items, .. } = record;
         let others = Others::of(download);
         let changed = move |path: &Path| {
-            let Some(tree) = open_tree(path)? else { return Ok(None) };
+            let Some(tree) = Tree::open(path)? else { return Ok(None) };
             let shared = others.below(path);
-            let is_intact = |path: &Path, item: Item| {
-                tree.metadata(path).is_some_and(|it| {
+            let is_shared = |path: &Path| path.ancestors().any(|it| shared.contents.contains(it));
+            for (path, item) in items.into_iter().filter(|it| !is_shared(&it.0)) {
+                let is_intact = tree.metadata(&path)?.is_some_and(|it| {
                     let has_access = given.has_mode(&it) && given.has_owner(&it);
                     item.is_intact(&it)
-                        && (has_access || !it.is_file() || shared.attributes.contains(path))
-                })
-            };
-            let is_shared = |path: &Path| path.ancestors().any(|it| shared.contents.contains(it));
-            Ok(Some(items.into_iter().find(|it| !is_shared(&it.0) && !is_intact(&it.0, it.1))))
+                        && (has_access || !it.is_file() || shared.attributes.contains(&path))
+                });
+                if !is_intact {
+                    return Ok(Some(Some(path)));
+                }
+            }
+            Ok(Some(None))
         };
         let Some(changed) = aside(path(download)?, STAT_TIMEOUT, changed).await? else {
             return Ok(Actual::absent());
@@ -235,56 +243,65 @@ impl Downloads {
             ("owner", declared("owner", has_owner)),
             ("stripComponents", strip.try_into().ok().map(Value::Int)),
         ]);
-        let changed = changed.map(|it| format!("{} is changed or missing", it.0.display()));
-        Ok(Actual::present(settings).drift(changed))
+        let changed = changed.map(|it| format!("{} is changed or missing", it.display()));
+        Ok(Actual::present(settings).drift(changed).unsaved(is_lost.then(|| NO_COPY.to_owned())))
     }
 
     /// Downloads and verifies it. The file is removed together with the returned directory.
-    async fn fetch(&self, of: &Instance) -> Result<(tempfile::TempDir, PathBuf)> {
+    async fn fetch(&self, of: &Instance, source: &Source) -> Result<(tempfile::TempDir, PathBuf)> {
         let name = digest(&of.identity);
         // A crash may have left it.
         found(fs::remove_dir_all(self.data.join(&name)))?;
         let folder = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempdir_in(&self.data)?;
-        let (file, url) = (folder.path().join("download"), of.required("url")?.to_owned());
+        let (file, url) = (folder.path().join("download"), source.url.clone());
         let fetched = async { Ok(Box::pin(download(url, File::create(&file)?)).await?) };
         of.unless_outdated(fetched).await?;
         let sum = aside(&file, WORK_TIMEOUT, |it| checksum(File::open(it)?)).await?;
         if !sum.eq_ignore_ascii_case(of.required("sha256")?) {
             return Err(format!("the download has the SHA-256 {sum}, so it is not used").into());
         }
+        self.versions(of).note(&sum, source)?;
         Ok((folder, file))
     }
 
     async fn unpack(&self, download: &Instance) -> Result {
-        let (access, strip) = (access(download).await?, strip(download));
-        let (_folder, file) = self.fetch(download).await?;
-        convert(&file).await?;
-        let mut record = Record { strip, access, ..self.record(download)?.unwrap_or_default() };
-        let sha256 = download.required("sha256")?.to_owned();
-        let [at, copies] = ["json", "replaced"].map(|it| self.own_path(download, it));
-        let others = Others::of(download);
+        let source = self.source(download).await?;
+        self.trim(download)?;
+        let (_folder, file) = self.fetch(download, &source).await?;
+        formats::convert(&file).await?;
+        let (sha256, saves) = (download.required("sha256")?.to_owned(), saves(download));
+        let (at, others) = (self.own_path(download, "json"), Others::of(download));
         let unpack = move |path: &Path| {
-            let layout = archive::layout(&file, strip)?;
-            if open_tree(path)?.is_none() {
-                let target = Target::find(path, true)?;
-                target::create_folder(&target.path())?;
-                Access { mode: None, ..access }.give(&target::open(&target.path(), false)?)?;
-                record.has_created = true;
-            }
-            let tree = open_tree(path)?.ok_or(io::ErrorKind::NotFound)?;
-            tree.prepare((&file, strip), &layout, &mut record.items, &copies)?;
-            let kept = others.below(path).contents;
-            let result = tree.unpack(&file, (strip, access), &kept, &mut record.items);
-            record.sha256 = if result.is_ok() { sha256 } else { String::new() };
-            // A name that is not UTF-8 cannot be recorded, so it is never removed.
-            record.items.retain(|path, _| path.to_str().is_some());
-            config_file::write(at, Some(serde_json::to_vec(&record)?)).map_err(io::Error::other)?;
-            result
+            let (Source { strip, access, .. }, kept) = (source, others.below(path).contents);
+            Record::unpack(&at, path, &Unpacking { file, sha256, strip, access, kept, saves })
         };
         Ok(aside(path(download)?, WORK_TIMEOUT, unpack).await?)
     }
 
-    /// Why a single file is neither replaced nor removed, as that could not be undone.
+    async fn apply_file(&self, download: &Instance) -> Result {
+        let (path, access) = (path(download)?, access(download).await?);
+        let sha256 = download.required("sha256")?.to_owned();
+        let found = self.inspect(path).await?;
+        // No directory is there, so no archive is.
+        config_file::write(self.own_path(download, "json"), None::<&str>)?;
+        if found.is_some_and(|it| it.0.eq_ignore_ascii_case(&sha256)) {
+            let give = move |it: &Path| open_file(it)?.map_or(Ok(()), |it| access.give(&it));
+            return Ok(aside(path, STAT_TIMEOUT, give).await?);
+        }
+        self.refusal(download).await?.map_or(Ok(()), Err)?;
+        let versions = self.versions(download);
+        if (download.is_undone || download.value("url").is_none())
+            && let Some(copy) = aside(path, WORK_TIMEOUT, move |_| versions.copy(&sha256)).await?
+        {
+            self.save_file(download).await?;
+            return Ok(aside(path, WORK_TIMEOUT, move |it| put_back(&copy, it, access)).await?);
+        }
+        let (_folder, file) = self.fetch(download, &self.source(download).await?).await?;
+        self.save_file(download).await?;
+        Ok(aside(path, WORK_TIMEOUT, move |it| place(&file, it, access)).await?)
+    }
+
+    /// Why a single file is neither replaced nor removed.
     async fn refusal(&self, download: &Instance) -> Result<Option<String>> {
         let path = path(download)?;
         let Some((sum, _)) = self.inspect(path).await? else { return Ok(None) };
@@ -302,7 +319,7 @@ impl Downloads {
 
     /// Fails if a change would fail whatever is fetched.
     async fn rehearse(&self, download: &Instance) -> Result {
-        let is_archive = self.is_archive(download);
+        let is_archive = self.is_archive(download).await?;
         if !is_archive {
             self.refusal(download).await?.map_or(Ok(()), Err)?;
             let inspect = |it: &Path| Ok(obstacles::of_change(it));
@@ -318,7 +335,7 @@ impl Downloads {
         let inspect = move |path: &Path| {
             let obstacle = obstacles::of_creation(path);
             if is_archive && obstacle.is_none() {
-                open_tree(path)?;
+                Tree::open(path)?;
             }
             Ok(obstacle)
         };
@@ -327,47 +344,43 @@ impl Downloads {
 
     /// What a change would do to files that are not its own.
     async fn remark(&self, download: &Instance) -> Result<Option<String>> {
-        if !self.is_archive(download) {
+        if !self.is_archive(download).await? {
             let found = self.inspect(path(download)?).await?.filter(|it| it.1.nlink() > 1);
             let is_other =
                 |sum: &str| download.text("sha256").is_some_and(|it| !it.eq_ignore_ascii_case(sum));
             let splits = download.is_present && found.is_some_and(|it| is_other(&it.0));
             return Ok(splits.then(|| SPLITS_HARD_LINKS.to_owned()));
         }
-        let is_first =
-            download.is_present && self.record(download)?.is_none_or(|it| it.items.is_empty());
+        let is_first = download.is_present && self.record(download)?.is_empty();
         let has_files = |it: &Path| Ok(fs::read_dir(it)?.next().is_some());
         Ok((is_first && aside(path(download)?, STAT_TIMEOUT, has_files).await?).then(|| {
+            if !saves(download) {
+                return "the directory is not empty; files that the archive replaces are lost"
+                    .into();
+            }
             format!(
                 "the directory is not empty; files that the archive replaces are copied to {}, \
                  and their other hard links keep the old content",
-                self.own_path(download, "replaced").display()
+                self.copies(download).replaced.display()
             )
         }))
     }
 
-    async fn remove(&self, download: &Instance) -> Result {
-        let (is_archive, record) = (self.is_archive(download), self.record(download)?);
-        if !is_archive && let Some(why) = self.refusal(download).await? {
-            return Err(why.into());
+    /// With `gives_back`, the files that an archive has replaced return.
+    async fn remove(&self, download: &Instance, gives_back: bool) -> Result {
+        if self.is_archive(download).await? {
+            let (at, others) = (self.own_path(download, "json"), Others::of(download));
+            let remove = move |path: &Path| {
+                Record::remove(&at, path, gives_back.then(|| others.below(path).contents).as_ref())
+            };
+            return Ok(aside(path(download)?, WORK_TIMEOUT, remove).await?);
         }
-        let remove = move |path: &Path| {
-            let Some(target) = found(Target::find(path, false))? else { return Ok(()) };
-            if !is_archive {
-                return found(fs::remove_file(target.path())).map(drop);
-            }
-            let Some((tree, record)) = open_tree(path)?.zip(record) else { return Ok(()) };
-            tree.remove(&record.items)?;
-            if record.has_created {
-                // Others may have files in it.
-                fs::remove_dir(target.path()).ok();
-            }
-            Ok(())
+        self.refusal(download).await?.map_or(Ok(()), Err)?;
+        self.save_file(download).await?;
+        let remove = |path: &Path| {
+            found(Target::find(path, false).and_then(|it| fs::remove_file(it.path()))).map(drop)
         };
-        aside(path(download)?, WORK_TIMEOUT, remove).await?;
-        // The directory may stay, and must not be taken for a file.
-        let empty = is_archive.then(|| serde_json::to_vec(&Record::default())).transpose()?;
-        Ok(config_file::write(self.own_path(download, "json"), empty)?)
+        Ok(aside(path(download)?, WORK_TIMEOUT, remove).await?)
     }
 }
 
@@ -388,10 +401,18 @@ impl Resource for Downloads {
     }
 
     async fn observe(&self, download: &Instance) -> Result<Actual> {
-        if self.is_archive(download) {
-            self.observe_tree(download).await
+        let actual = if self.is_archive(download).await? {
+            self.observe_tree(download).await?
         } else {
-            self.observe_file(download).await
+            self.observe_file(download).await?
+        };
+        let has = actual.settings.as_ref().and_then(|it| it.get("sha256")?.as_str());
+        let is_restored = download.is_present && download.value("url").is_none();
+        match download.text("sha256").filter(|it| is_restored && Some(*it) != has) {
+            Some(sha256) if !self.versions(download).has(sha256)? => {
+                Ok(actual.unsaved(Some(NO_COPY.to_owned())))
+            }
+            _ => Ok(actual),
         }
     }
 
@@ -409,19 +430,38 @@ impl Resource for Downloads {
 
     async fn apply(&self, download: &Instance) -> Result {
         if !download.is_present {
-            return self.remove(download).await;
-        } else if self.is_archive(download) {
-            return self.unpack(download).await;
+            self.remove(download, false).await
+        } else if self.is_archive(download).await? {
+            self.unpack(download).await
+        } else {
+            self.apply_file(download).await
         }
-        let (path, access) = (path(download)?, access(download).await?);
-        let sha256 = download.required("sha256")?;
-        config_file::write(self.own_path(download, "json"), None::<&str>)?;
-        if self.inspect(path).await?.is_some_and(|it| it.0.eq_ignore_ascii_case(sha256)) {
-            let give = move |it: &Path| open_file(it)?.map_or(Ok(()), |it| access.give(&it));
-            return Ok(aside(path, STAT_TIMEOUT, give).await?);
+    }
+
+    /// An archive that is absent again may still owe the files that it has replaced.
+    async fn save(&self, download: &Instance) -> Result<Saved> {
+        if !self.is_archive(download).await? || !self.record(download)?.is_empty() {
+            return Ok(Saved::new());
         }
-        self.refusal(download).await?.map_or(Ok(()), Err)?;
-        let (_folder, file) = self.fetch(download).await?;
-        Ok(aside(path, WORK_TIMEOUT, move |it| place(&file, it, access)).await?)
+        let count = self.copies(download).originals()?.len();
+        Ok([(STATE.to_owned(), format!("{count} files are replaced"))].into())
+    }
+
+    async fn restore(&self, download: &Instance, _: &Saved) -> Result {
+        if download.is_present || download.is_enforced {
+            self.apply(download).await
+        } else if self.record(download)?.lacks_copies() {
+            Err(NO_COPY.into())
+        } else {
+            self.remove(download, true).await
+        }
+    }
+
+    /// An archive that has replaced files without a copy stays.
+    async fn leave(&self, download: &Instance, was_created: bool) -> Result {
+        if was_created && !self.record(download)?.lacks_copies() {
+            self.remove(download, true).await?;
+        }
+        Ok(())
     }
 }

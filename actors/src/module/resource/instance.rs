@@ -184,6 +184,8 @@ pub struct Actual<S = Values> {
     pub kept_because: Option<String>,
     /// See [`needed`](Self::needed).
     pub needed_because: Option<String>,
+    /// See [`unsaved`](Self::unsaved).
+    pub unsaved_because: Option<String>,
     /// See [`urgent`](Self::urgent).
     pub is_urgent: bool,
     /// Whether the module's own records say that it created the instance. It counts only while the
@@ -211,6 +213,7 @@ impl<S> Actual<S> {
             remarks: Vec::new(),
             kept_because: None,
             needed_because: None,
+            unsaved_because: None,
             is_urgent: false,
             was_created: false,
             skips_refresh: false,
@@ -266,6 +269,12 @@ impl<S> Actual<S> {
         Self { is_secret: self.is_secret || is_private, ..self }
     }
 
+    /// Says why the instance that was observed cannot be restored, such as "no copy was saved". A
+    /// rollback then leaves it as it is, with a warning.
+    pub fn unsaved(self, why: Option<String>) -> Self {
+        Self { unsaved_because: why, ..self }
+    }
+
     /// Says whether it has work that must not wait for other resources, such as revoking access.
     pub fn urgent(self, is_urgent: bool) -> Self {
         Self { is_urgent, ..self }
@@ -281,6 +290,7 @@ impl<S: Serialize> Actual<S> {
             remarks,
             kept_because,
             needed_because,
+            unsaved_because,
             is_urgent,
             was_created,
             skips_refresh,
@@ -301,6 +311,7 @@ impl<S: Serialize> Actual<S> {
             remarks,
             kept_because,
             needed_because,
+            unsaved_because,
             is_urgent,
             was_created,
             skips_refresh,

@@ -1,9 +1,10 @@
 //! Unpacks a tar archive into a directory, below which it follows no link. Everything here blocks.
 
+mod copies;
 mod preparation;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, File, Metadata},
     io::{self, BufRead as _, BufReader, Read},
     os::unix::fs::{MetadataExt as _, lchown},
@@ -11,13 +12,21 @@ use std::{
 };
 
 use flate2::bufread::MultiGzDecoder;
-use kraken_os::atomic_file::{Fresh, Temporary};
+use kraken_os::{
+    archive::{Archive, Inode},
+    atomic_file::{Fresh, Temporary, fresh_name},
+};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
 use serde::{Deserialize, Serialize};
-use tar::{Archive, Entry, EntryType};
 
-pub(super) use self::preparation::layout;
-use super::Access;
-use crate::system::target::{self, create_folder, found, pin, within};
+pub(super) use self::{copies::Copies, preparation::layout};
+use super::{Access, record::Unpacking};
+use crate::system::target::{self, Target, create_folder, found, pin, within};
+
+/// What the temporary name of an entry contains.
+const TAG: &str = "unpack";
+
+type Reader = Archive<Box<dyn Read>>;
 
 /// What was unpacked at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,18 +45,58 @@ impl Item {
         Self::File(file.len(), file.mtime(), file.mtime_nsec())
     }
 
+    fn is_folder(self) -> bool {
+        matches!(self, Self::Folder(_))
+    }
+
     pub(super) fn is_intact(self, now: &Metadata) -> bool {
-        if let Self::Folder(_) = self { now.is_dir() } else { self == Self::of(now) }
+        if self.is_folder() { now.is_dir() } else { self == Self::of(now) }
     }
 }
 
 /// An open directory.
-pub(super) struct Tree(pub(super) File);
+pub(super) struct Tree(File);
 
-fn read(path: &Path) -> io::Result<Archive<Box<dyn Read>>> {
-    let mut file = BufReader::new(File::open(path)?);
+fn about(path: &Path, error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+/// Visits the entries of an archive, except devices, pipes and those of which no name is left.
+fn each_entry(
+    file: &Path,
+    strip: usize,
+    mut visit: impl FnMut(PathBuf, Inode, &mut Reader) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut file = BufReader::new(File::open(file)?);
     let is_packed = file.fill_buf()?.starts_with(b"\x1F\x8B");
-    Ok(Archive::new(if is_packed { Box::new(MultiGzDecoder::new(file)) } else { Box::new(file) }))
+    let mut archive: Reader =
+        Archive::new(if is_packed { Box::new(MultiGzDecoder::new(file)) } else { Box::new(file) });
+    let unreadable = |error| io::Error::other(format!("cannot read the download: {error}"));
+    while let Some((name, inode)) = archive.next_entry().map_err(unreadable)? {
+        let kind = inode.kind;
+        let is_special = kind.is_fifo() || kind.is_block_special() || kind.is_character_special();
+        if let Some(path) = stripped(&name, strip)?.filter(|_| !is_special) {
+            visit(path, inode, &mut archive)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives an entry the time by which it is recognised after a crash.
+fn set_time(path: &Path, inode: &Inode) -> io::Result<()> {
+    let times = Timestamps {
+        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+        last_modification: Timespec { tv_sec: inode.mtime, tv_nsec: 0 },
+    };
+    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+/// Removes a directory, unless others have files in it.
+pub(super) fn remove_if_empty(path: &Path) -> io::Result<()> {
+    match found(fs::remove_dir(path)) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        removed => removed.map(drop),
+    }
 }
 
 /// A name in an archive without its first components; `None` if nothing is left.
@@ -62,6 +111,13 @@ fn stripped(name: &Path, strip: usize) -> io::Result<Option<PathBuf>> {
 }
 
 impl Tree {
+    pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
+        match found(Target::find(path, false).and_then(|it| pin(&it.path())))? {
+            Some(it) if !it.metadata()?.is_dir() => Err(io::ErrorKind::NotADirectory.into()),
+            folder => Ok(folder.map(Self)),
+        }
+    }
+
     /// Opens a directory below this one. With `items`, it is created if necessary.
     fn enter(&self, path: &Path, mut items: Option<&mut Items>) -> io::Result<File> {
         let (mut folder, mut walked) = (self.0.try_clone()?, PathBuf::new());
@@ -78,7 +134,7 @@ impl Tree {
             folder = pin(&at)?;
             if !folder.metadata()?.is_dir() {
                 let why = format!("{} is a link or a file, not a directory", walked.display());
-                return Err(io::Error::other(why));
+                return Err(io::Error::new(io::ErrorKind::NotADirectory, why));
             }
         }
         Ok(folder)
@@ -91,115 +147,126 @@ impl Tree {
         Ok((folder, at))
     }
 
-    pub(super) fn metadata(&self, path: &Path) -> Option<Metadata> {
-        let (_folder, at) = self.locate(path, None).ok()?;
-        fs::symlink_metadata(at).ok()
+    /// `None` only if the entry is seen not to exist.
+    pub(super) fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
+        match found(self.locate(path, None).and_then(|(_folder, at)| fs::symlink_metadata(at))) {
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
+            result => result.map_err(|error| about(path, error)),
+        }
     }
 
     fn unpack_entry(
         &self,
-        entry: &mut Entry<'_, Box<dyn Read>>,
+        (inode, archive): (&Inode, &mut Reader),
         path: &Path,
-        (strip, access): (usize, Access),
+        job: &Unpacking,
         items: &mut Items,
     ) -> io::Result<()> {
-        let (kind, (_folder, at)) = (entry.header().entry_type(), self.locate(path, Some(items))?);
-        let mode = access.mode.or(entry.header().mode().ok().map(|it| it & 0o777));
-        let (access, link) = (Access { mode, ..access }, entry.link_name()?.unwrap_or_default());
-        match kind {
-            EntryType::Directory => {
-                self.enter(path, Some(items))?;
-                let is_own = items.get(path) == Some(&Item::Folder(true));
-                // It has yet to be filled, and whoever may read it may enter it.
-                let mode = mode.map(|it| it | 0o700 | (it & 0o044) >> 2);
-                let access = Access { mode, ..access };
-                return if is_own { access.give(&target::open(&at, false)?) } else { Ok(()) };
+        let (_folder, at) = self.locate(path, Some(items))?;
+        let mode = job.access.mode.unwrap_or(inode.mode & 0o777);
+        if inode.kind.is_dir() {
+            self.enter(path, Some(items))?;
+            let is_own = items.get(path) == Some(&Item::Folder(true));
+            // It has yet to be filled, and whoever may read it may enter it.
+            let mode = mode | 0o700 | (mode & 0o044) >> 2 | inode.mode & 0o1000;
+            let access = Access { mode: Some(mode), ..job.access };
+            return if is_own { access.give(&target::open(&at, false)?) } else { Ok(()) };
+        } else if inode.kind.is_hard_link() {
+            let source = stripped(&inode.target, job.strip)?.filter(|it| items.contains_key(it));
+            let source = source.ok_or_else(|| io::Error::other("it links to no entry"))?;
+            if source != path {
+                let (_folder, source) = self.locate(&source, None)?;
+                found(fs::remove_file(&at))?;
+                fs::hard_link(source, &at)?;
             }
-            EntryType::Symlink => {
-                let new = Temporary::link(&at, "unpack", &link.to_string_lossy())?;
-                lchown(new.path(), access.uid, access.gid)?;
-                new.rename(&at, false)?;
-            }
-            EntryType::Link => {
-                let source = stripped(&link, strip)?.filter(|it| items.contains_key(it));
-                let source = source.ok_or_else(|| io::Error::other("it links to no entry"))?;
-                if source != path {
-                    let (_folder, source) = self.locate(&source, None)?;
-                    found(fs::remove_file(&at))?;
-                    fs::hard_link(source, &at)?;
-                }
-            }
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let new = Fresh::tagged(&at, "unpack", b"")?;
-                io::copy(entry, &mut new.file())?;
-                let since = std::time::Duration::from_secs(entry.header().mtime().unwrap_or(0));
-                let time = std::time::UNIX_EPOCH.checked_add(since);
-                time.map_or(Ok(()), |it| new.file().set_modified(it))?;
-                access.give(new.file())?;
-                new.close(false)?.rename(&at, false)?;
-            }
-            // Devices, pipes and headers.
-            _ => return Ok(()),
+        } else {
+            let new = if inode.kind.is_symlink() {
+                let new = Temporary::link(&at, TAG, &inode.target)?;
+                lchown(new.path(), job.access.uid, job.access.gid).map(|()| new)?
+            } else {
+                let new = Fresh::tagged(&at, TAG, b"")?;
+                archive.copy_to(new.file())?;
+                Access { mode: Some(mode), ..job.access }.give(new.file())?;
+                new.close(false)?
+            };
+            set_time(new.path(), inode)?;
+            new.rename(&at, false)?;
         }
         items.insert(path.to_owned(), Item::of(&fs::symlink_metadata(&at)?));
         Ok(())
     }
 
-    /// Replaces the `items` of an earlier archive with those of this one, except the `kept` files.
-    /// After an error, `items` has those of both.
+    /// Unpacks the `intended` entries of an archive, and adds them to `items`.
     pub(super) fn unpack(
         &self,
-        archive: &Path,
-        how: (usize, Access),
-        kept: &BTreeSet<PathBuf>,
+        job: &Unpacking,
+        intended: &Items,
         items: &mut Items,
     ) -> io::Result<()> {
-        let (mut archive, mut former) = (read(archive)?, items.clone());
-        for entry in archive.entries()? {
-            let mut entry = entry?;
-            let Some(path) = stripped(&entry.path()?, how.0)? else { continue };
-            if !kept.contains(&path) || self.metadata(&path).is_none() {
-                self.unpack_entry(&mut entry, &path, how, items)
-                    .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+        each_entry(&job.file, job.strip, |path, inode, archive| {
+            if !intended.contains_key(&path) {
+                return Ok(());
             }
-            for above in path.ancestors() {
-                former.remove(above);
-            }
-        }
+            self.unpack_entry((&inode, archive), &path, job, items).map_err(|it| about(&path, it))
+        })?;
         // An archive need not list its directories.
-        for (path, _) in items.iter().filter(|it| *it.1 == Item::Folder(true)) {
-            if let Ok(folder) = self.enter(path, None) {
+        let is_own = |path: &&PathBuf| items.get(*path) == Some(&Item::Folder(true));
+        for path in intended.keys().filter(is_own) {
+            if self.metadata(path)?.is_some_and(|it| it.is_dir()) {
+                let folder = self.enter(path, None)?;
                 let folder = File::open(within(&folder, ".".as_ref()))?;
-                Access { mode: None, ..how.1 }.give(&folder)?;
+                Access { mode: None, ..job.access }.give(&folder)?;
             }
         }
-        self.remove(&former)?;
-        items.retain(|path, _| !former.contains_key(path));
-        Ok(rustix::fs::syncfs(File::open(within(&self.0, ".".as_ref()))?)?)
+        Ok(())
+    }
+
+    /// Adds to `items` what an interrupted unpacking has put there, and removes its temporary file.
+    pub(super) fn settle(&self, pending: &Items, items: &mut Items) -> io::Result<()> {
+        for (path, item) in pending {
+            let is_there = self.metadata(path)?.is_some_and(|it| item.is_intact(&it));
+            if is_there && *item != Item::Folder(false) {
+                items.insert(path.clone(), *item);
+            }
+            let temporary = fresh_name(path, TAG)?;
+            if self.metadata(&temporary)?.is_some() {
+                let (_folder, at) = self.locate(&temporary, None)?;
+                fs::remove_file(at)?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the files that are as they were unpacked, and its own directories if they are empty.
     pub(super) fn remove(&self, items: &Items) -> io::Result<()> {
-        for (path, item) in items.iter().rev() {
-            let Ok((_folder, at)) = self.locate(path, None) else { continue };
-            match item {
-                Item::Folder(true) => drop(fs::remove_dir(at)),
-                Item::File(..) if fs::symlink_metadata(&at).is_ok_and(|it| item.is_intact(&it)) => {
-                    fs::remove_file(at)?;
-                }
-                _ => {}
-            }
+        for (path, item) in items.iter().rev().filter(|it| *it.1 != Item::Folder(false)) {
+            let Some(now) = self.metadata(path)?.filter(|it| item.is_intact(it)) else { continue };
+            let (_folder, at) = self.locate(path, None)?;
+            let removed = if now.is_dir() { remove_if_empty(&at) } else { fs::remove_file(at) };
+            removed.map_err(|error| about(path, error))?;
         }
         Ok(())
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(File::open(within(&self.0, ".".as_ref()))?)?)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        preparation::{EDITS_MAX, UNPACKED_ENTRIES_MAX},
-        *,
-    };
+    use tar::EntryType;
+
+    use super::{copies::EDITS_MAX, preparation::UNPACKED_ENTRIES_MAX, *};
+    use crate::system::downloads::record::Record;
+
+    /// Unpacks such entries into the directory `in`.
+    fn unpack_below(folder: &Path, strip: usize, entries: &[(&str, &str)]) -> io::Result<()> {
+        let (file, (sha256, access, kept)) = (folder.join("tar"), <_>::default());
+        pack(&file, entries.iter().copied());
+        let job = Unpacking { file, sha256, strip, access, kept, saves: true };
+        Record::unpack(&folder.join("copies.json"), &folder.join("in"), &job)
+    }
 
     /// Writes an archive of names, each with the target of a link or with nothing.
     fn pack<'a>(at: &Path, entries: impl IntoIterator<Item = (&'a str, &'a str)>) {
@@ -225,12 +292,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         fs::create_dir(at("in")).unwrap();
-        let (tree, mut items) = (Tree(pin(&at("in")).unwrap()), Items::new());
-        let mut unpack = |entries: &[(&str, &str)]| {
-            pack(&at("tar"), entries.iter().copied());
-            tree.prepare((&at("tar"), 1), &layout(&at("tar"), 1)?, &mut items, &at("copies"))?;
-            tree.unpack(&at("tar"), (1, Access::default()), &BTreeSet::new(), &mut items)
-        };
+        let unpack = |entries: &[(&str, &str)]| unpack_below(folder.path(), 1, entries);
         assert!(unpack(&[("v/first", ""), ("v/../out", "")]).is_err() && !at("in/first").exists());
         assert!(unpack(&[("v/up", ".."), ("v/up/out", "")]).is_err() && !at("out").exists());
         unpack(&[("v/a/old", ""), ("v/a/edited", ""), ("/v/b/old", "")]).unwrap();
@@ -249,21 +311,16 @@ mod tests {
         fs::create_dir(at("in")).unwrap();
         fs::write(at("in/conf"), "mine").unwrap();
         fs::write(at("in/same"), "").unwrap();
-        let (tree, mut items) = (Tree(pin(&at("in")).unwrap()), Items::new());
-        let mut unpack = |entries: &[(&str, &str)]| {
-            pack(&at("tar"), entries.iter().copied());
-            tree.prepare((&at("tar"), 0), &layout(&at("tar"), 0)?, &mut items, &at("copies"))?;
-            tree.unpack(&at("tar"), (0, Access::default()), &BTreeSet::new(), &mut items)
-        };
+        let unpack = |entries: &[(&str, &str)]| unpack_below(folder.path(), 0, entries);
         unpack(&[("conf", ""), ("same", ""), ("file", ""), ("link", "file"), ("a/b/c", "")])
             .unwrap();
-        assert_eq!(fs::read(at("copies/conf")).unwrap(), b"mine");
-        assert!(!at("copies/same").exists());
+        assert_eq!(fs::read(at("copies.replaced/conf")).unwrap(), b"mine");
+        assert!(at("copies.replaced/same").exists());
         for number in 1..=EDITS_MAX + 1 {
             fs::write(at("in/conf"), format!("edit {number}")).unwrap();
             unpack(&[("conf", ""), ("file", ""), ("link", "file"), ("a/b/c", "")]).unwrap();
         }
-        let copies = ["copies/conf", "copies.edited/2/conf", "copies.edited/9/conf"];
+        let copies = ["copies.replaced/conf", "copies.edited/2/conf", "copies.edited/9/conf"];
         assert_eq!(
             copies.map(|it| fs::read_to_string(at(it)).unwrap()),
             ["mine", "edit 2", "edit 9"]

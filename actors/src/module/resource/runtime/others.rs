@@ -229,6 +229,9 @@ impl Core {
         let changed = "somebody has changed it since Kraken managed it";
         let is_required = |key: &String| self.of.setting_at(key).is_some_and(|it| it.required);
         let mut settings = revert.versions.keys().filter(|it| *it != STATE);
+        if let Some(why) = actual.unsaved_because.as_ref().filter(|_| is_undone(target)) {
+            return Some(format!("{identity} is not restored, because {why}"));
+        }
         let why = match &actual.kept_because {
             _ if (is_switched || !actual.exists)
                 && is_undone(target)

@@ -1,58 +1,54 @@
-//! What is checked and saved before an archive replaces anything. Everything here blocks.
+//! What is checked before an archive replaces anything. Everything here blocks.
 
 use std::{
-    collections::BTreeMap,
-    fs::{self, DirBuilder, File, Metadata},
-    io,
-    os::unix::fs::DirBuilderExt as _,
+    collections::BTreeSet,
+    fs, io,
     path::{Path, PathBuf},
 };
 
-use kraken_os::atomic_file::Fresh;
-use tar::EntryType;
-
-use super::{Item, Items, Tree, read, stripped};
-use crate::{
-    sha256::checksum,
-    system::target::{self, copy_attributes, within},
-};
+use super::{Item, Items, Tree, each_entry, stripped};
+use crate::system::target::within;
 
 /// Most entries of an archive.
 pub(super) const UNPACKED_ENTRIES_MAX: usize = 100_000;
-/// For how many of the latest unpackings the edited files are kept.
-pub(super) const EDITS_MAX: u64 = 8;
 
-/// The paths that an archive needs, and whether each is a directory.
-type Layout = BTreeMap<PathBuf, bool>;
-
-/// Reads a whole archive, so that a bad one is refused before anything is replaced.
-pub(in crate::system::downloads) fn layout(archive: &Path, strip: usize) -> io::Result<Layout> {
-    let (mut archive, mut all, mut count) = (read(archive)?, Layout::new(), 0);
-    for entry in archive.entries()? {
-        let entry = entry.map_err(|_| io::Error::other("it is not an archive, or is damaged"))?;
-        let Some(path) = stripped(&entry.path()?, strip)? else { continue };
+/// Reads a whole archive, so that a bad one is refused before anything is replaced. Returns what
+/// unpacking it leads to.
+pub(in crate::system::downloads) fn layout(archive: &Path, strip: usize) -> io::Result<Items> {
+    let (mut all, mut count) = (Items::new(), 0);
+    each_entry(archive, strip, |path, inode, _| {
         count += 1;
         if count > UNPACKED_ENTRIES_MAX {
             return Err(io::Error::other(format!("it has over {UNPACKED_ENTRIES_MAX} entries")));
         }
-        let kind = entry.header().entry_type();
+        let own = if inode.kind.is_dir() {
+            Item::Folder(false)
+        } else if inode.kind.is_hard_link() {
+            let source = stripped(&inode.target, strip)?.and_then(|it| all.get(&it).copied());
+            let missing = || io::Error::other(format!("{} links to no file", path.display()));
+            source.filter(|it| !it.is_folder()).ok_or_else(missing)?
+        } else {
+            Item::File(inode.size + inode.target.as_os_str().len() as u64, inode.mtime, 0)
+        };
         for it in path.ancestors().filter(|it| it.file_name().is_some()) {
-            let is_folder = it != path || kind == EntryType::Directory;
-            if all.insert(it.to_owned(), is_folder) == Some(!is_folder) {
+            let item = if it == path { own } else { Item::Folder(false) };
+            if all.insert(it.to_owned(), item).is_some_and(|it| it.is_folder() != item.is_folder())
+            {
                 let why = format!("it has {} both as a directory and as a file", it.display());
                 return Err(io::Error::other(why));
             }
         }
-    }
+        Ok(())
+    })?;
     if count == 0 { Err(io::Error::other("it has nothing to unpack")) } else { Ok(all) }
 }
 
 impl Tree {
     /// Whether an entry, and all below it, is as Kraken has unpacked it.
     fn is_own(&self, path: &Path, items: &Items) -> io::Result<bool> {
-        if items.get(path) != Some(&Item::Folder(true)) || self.enter(path, None).is_err() {
-            let known = items.get(path).zip(self.metadata(path));
-            return Ok(known.is_some_and(|(item, now)| !now.is_dir() && item.is_intact(&now)));
+        let Some((item, now)) = items.get(path).zip(self.metadata(path)?) else { return Ok(false) };
+        if *item != Item::Folder(true) || !now.is_dir() {
+            return Ok(!now.is_dir() && item.is_intact(&now));
         }
         let folder = self.enter(path, None)?;
         for entry in fs::read_dir(within(&folder, ".".as_ref()))? {
@@ -63,55 +59,19 @@ impl Tree {
         Ok(true)
     }
 
-    /// Copies the files that an archive would change, unless they are as Kraken has unpacked them.
-    /// Edited files go to a numbered folder beside `to`, so that no earlier copy is replaced.
-    fn save_foreign(&self, archive: (&Path, usize), items: &Items, to: &Path) -> io::Result<()> {
-        let edited = to.with_extension("edited");
-        let names = fs::read_dir(&edited).into_iter().flatten().flatten().map(|it| it.file_name());
-        let last = names.filter_map(|it| it.to_str()?.parse::<u64>().ok()).max().unwrap_or(0);
-        let edits = edited.join((last + 1).to_string());
-        for entry in read(archive.0)?.entries()? {
-            let entry = entry?;
-            let Some(path) = stripped(&entry.path()?, archive.1)? else { continue };
-            let known = items.get(&path);
-            let is_foreign =
-                |now: &Metadata| now.is_file() && !known.is_some_and(|it| it.is_intact(now));
-            if !self.metadata(&path).as_ref().is_some_and(is_foreign) {
-                continue;
-            }
-            let (_folder, at) = self.locate(&path, None)?;
-            let open = || -> io::Result<File> { target::open(&at, false) };
-            if checksum(entry)? != checksum(open()?)? {
-                let copy = if known.is_some() { edits.join(&path) } else { to.join(&path) };
-                DirBuilder::new().recursive(true).mode(0o700).create(copy.with_file_name(""))?;
-                let new = Fresh::tagged(&copy, "copy", b"")?;
-                io::copy(&mut open()?, &mut new.file())?;
-                copy_attributes(&open()?, new.file())?;
-                new.place(&copy)?;
-            }
-        }
-        if let Some(oldest) = (last + 1).checked_sub(EDITS_MAX).filter(|_| edits.exists()) {
-            target::found(fs::remove_dir_all(edited.join(oldest.to_string())))?;
-        }
-        Ok(())
-    }
-
-    /// Saves foreign files in `copies`, and removes its own entries that are of the wrong kind.
-    /// Nothing is changed if a foreign one is in the way. `archive` comes with what is stripped.
-    pub(in crate::system::downloads) fn prepare(
+    /// Its own entries that are of the wrong kind for a layout. Fails if a foreign one is.
+    pub(in crate::system::downloads) fn obstacles(
         &self,
-        archive: (&Path, usize),
-        layout: &Layout,
-        items: &mut Items,
-        copies: &Path,
-    ) -> io::Result<()> {
+        layout: &Items,
+        items: &Items,
+    ) -> io::Result<Items> {
         let mut obstacles = Items::new();
-        for (path, is_folder) in layout {
-            if self.metadata(path).is_none_or(|it| it.is_dir() == *is_folder) {
+        for (path, item) in layout {
+            if self.metadata(path)?.is_none_or(|it| it.is_dir() == item.is_folder()) {
                 continue;
             }
             if !self.is_own(path, items)? {
-                let kind = if *is_folder { "a directory" } else { "a file" };
+                let kind = if item.is_folder() { "a directory" } else { "a file" };
                 let path = path.display();
                 let why = format!("{path} is in the way of {kind} of the archive; move it away");
                 return Err(io::Error::other(why));
@@ -119,9 +79,44 @@ impl Tree {
             let below = items.range(path.clone()..).take_while(|it| it.0.starts_with(path));
             obstacles.extend(below.map(|(path, item)| (path.clone(), *item)));
         }
-        self.save_foreign(archive, items, copies)?;
-        self.remove(&obstacles)?;
-        items.retain(|path, _| !obstacles.contains_key(path));
+        Ok(obstacles)
+    }
+
+    /// Takes those of the `kept` files that exist from a layout.
+    pub(in crate::system::downloads) fn omit_existing(
+        &self,
+        kept: &BTreeSet<PathBuf>,
+        layout: &mut Items,
+    ) -> io::Result<()> {
+        for path in kept {
+            let is_folder = layout.get(path).map(|it| it.is_folder());
+            if is_folder.is_some() && self.metadata(path)?.map(|it| it.is_dir()) == is_folder {
+                layout.remove(path);
+            }
+        }
         Ok(())
+    }
+
+    /// The files that a layout replaces, and that are not as Kraken has unpacked them.
+    pub(in crate::system::downloads) fn foreign(
+        &self,
+        layout: &Items,
+        items: &Items,
+    ) -> io::Result<Items> {
+        let mut foreign = Items::new();
+        for path in layout.iter().filter(|it| !it.1.is_folder()).map(|it| it.0) {
+            let now = self.metadata(path)?.filter(|it| !it.is_dir());
+            let now = now.filter(|now| !items.get(path).is_some_and(|it| it.is_intact(now)));
+            foreign.extend(now.map(|it| (path.clone(), Item::of(&it))));
+        }
+        Ok(foreign)
+    }
+
+    /// A layout that says which of its directories are yet to be created.
+    pub(in crate::system::downloads) fn intent(&self, mut layout: Items) -> io::Result<Items> {
+        for (path, item) in layout.iter_mut().filter(|it| it.1.is_folder()) {
+            *item = Item::Folder(self.metadata(path)?.is_none_or(|it| !it.is_dir()));
+        }
+        Ok(layout)
     }
 }
