@@ -106,10 +106,12 @@ pub trait Resource: Sized + 'static {
     /// Cleans up after an instance that leaves with `REMOVE`. It is to be absent.
     async fn leave(&self, instance: &Instance<Self::Settings>, was_created: bool) -> Result {
         if was_created && self.observe(instance).await?.exists {
-            self.apply(instance).await
-        } else {
-            Ok(())
+            self.apply(instance).await?;
+            if self.observe(instance).await?.exists {
+                return Err("it is still there after its removal".into());
+            }
         }
+        Ok(())
     }
 
     /// Restarts or reloads an instance. The type must declare [`ResourceType::refresh()`].

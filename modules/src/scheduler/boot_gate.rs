@@ -84,10 +84,14 @@ pub(super) fn maintain(cfg: &State, claim: &Path) -> io::Result<()> {
         return install(cfg);
     }
     // An agent that has yet to get its Cfg knows nothing of the driver.
-    if claim.exists() && is_installed() && !cfg.is_empty() {
-        open()?;
-        fs::remove_file(LINK)?;
-        fs::remove_file(UNIT_FILE)?;
+    if claim.exists() && !cfg.is_empty() {
+        if is_installed() {
+            open()?;
+            fs::remove_file(LINK)?;
+        }
+        if fs::exists(UNIT_FILE)? {
+            fs::remove_file(UNIT_FILE)?;
+        }
         fs::remove_file(claim)?;
     }
     Ok(())

@@ -88,10 +88,11 @@ fn check_not_root(row: &[String]) -> Result {
 }
 
 /// The ids of all removed accounts. A new one with such an id would own their files.
-fn former_ids(directory: &Path, extension: &str) -> Vec<i64> {
-    let paths = directory.read_dir().into_iter().flatten().flatten().map(|it| it.path());
+fn former_ids(directory: &Path, extension: &str) -> Result<Vec<i64>> {
+    let paths = config_file::list(directory)?.into_iter();
     let markers = paths.filter(|it| it.extension().is_some_and(|it| it == extension));
-    markers.flat_map(config_file::text).flat_map(|it| it.parse()).collect()
+    let texts: Vec<String> = markers.map(|it| Ok(config_file::text(it)?)).collect::<Result<_>>()?;
+    Ok(texts.iter().flat_map(|it| it.parse()).collect())
 }
 
 /// The file with the id of a removed group. `data` is the directory of either module.
@@ -117,9 +118,9 @@ fn former_id(account: &Instance, marker: &Path, key: &str) -> Result<Option<Stri
 /// reserved or declared. The shadow tools count upwards, and for system accounts downwards.
 /// `data` is the directory of either module.
 fn free_ranges(account: &Instance, data: &Path) -> Result<Vec<Argument>> {
-    let uids = former_ids(&data.with_file_name("users"), "uid");
+    let uids = former_ids(&data.with_file_name("users"), "uid")?;
     // A user's own group usually has its id.
-    let gids = [uids.clone(), former_ids(&data.with_file_name("userGroups"), "gid")].concat();
+    let gids = [uids.clone(), former_ids(&data.with_file_name("userGroups"), "gid")?].concat();
     let definitions = config_file::text("/etc/login.defs")?;
     let limit = |key: String, default| {
         let mut values = definitions

@@ -1,8 +1,13 @@
 //! Reads and replaces small configuration files. Everything here blocks.
 
-use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
 use kraken_os::{atomic_file, private};
+use serde::de::DeserializeOwned;
 
 /// The content of a file; `None` if there is none.
 pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, String> {
@@ -16,6 +21,20 @@ pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, String> {
 /// The content as a string, not to be written back; empty if there is no file.
 pub(super) fn text(path: impl AsRef<Path>) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&read(path)?.unwrap_or_default()).into_owned())
+}
+
+/// A record in JSON; `None` if there is none, or nothing can be recovered from it.
+pub(super) fn json<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<Option<T>, String> {
+    Ok(read(path)?.and_then(|it| serde_json::from_slice(&it).ok()))
+}
+
+/// The paths in a directory; none if it does not exist.
+pub(super) fn list(folder: impl AsRef<Path>) -> Result<Vec<PathBuf>, String> {
+    match fs::read_dir(&folder).and_then(|all| all.map(|it| Ok(it?.path())).collect()) {
+        Ok(paths) => Ok(paths),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(format!("cannot read {}: {error}", folder.as_ref().display())),
+    }
 }
 
 /// Says so if a file does not have this content. `None` stands for no file.

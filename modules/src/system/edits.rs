@@ -180,8 +180,7 @@ impl<P: Part> Edits<P> {
     }
 
     fn vacancies(&self, edit: &Edit<P>) -> Vacancies {
-        let bytes = config_file::read(self.vacancies_path(edit)).ok().flatten();
-        bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
+        config_file::json(self.vacancies_path(edit)).ok().flatten().unwrap_or_default()
     }
 
     fn save_vacancies(&self, edit: &Edit<P>, all: &Vacancies) -> Result {
@@ -272,8 +271,7 @@ impl<P: Part> Edits<P> {
         let read = |it: &Path| rewrite::read(it).map(|(at, bytes)| (Readers::of(&at), at, bytes));
         let (readers, resolved, bytes) = aside(path, FILE_TIMEOUT, read).await?;
         check_owner(instance, [path, &resolved])?;
-        let changes = config_file::read(self.changes_path(instance))?;
-        let changes = changes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let changes = config_file::json(self.changes_path(instance))?.unwrap_or_default();
         part.remember(&changes);
         let file = Document::new(bytes.as_deref().unwrap_or_default());
         Ok(Edit { part, changes, resolved, exists: bytes.is_some(), readers, file })
@@ -328,7 +326,8 @@ impl<P: Part> Edits<P> {
         let mut new = edit.file.clone();
         original.restore(&edit.part, &edit.changes, &mut new)?;
         if P::CONTENT == "block" && new != edit.file && edit.part.get(&new) == Ok(None) {
-            let mut all = self.vacancies(&edit);
+            let mut all: Vacancies =
+                config_file::json(self.vacancies_path(&edit))?.unwrap_or_default();
             for lines in edit.part.pieces(&edit.file)? {
                 all.add(&instance.identity, &edit.file, lines);
             }
@@ -354,7 +353,7 @@ impl<P: Part> Edits<P> {
                 .into_iter()
                 .any(|it| Some(it) == instance.text("path"))
         };
-        if new.len() == 0 && marker.exists() && !is_edited() {
+        if new.len() == 0 && marker.try_exists()? && !is_edited() {
             let old = edit.file.bytes();
             aside(path(instance)?, FILE_TIMEOUT, move |it| rewrite::remove(it, &old)).await?;
             config_file::write(marker, None::<&str>)?;

@@ -31,16 +31,17 @@ fn live_path(name: &str) -> String {
 }
 
 /// The files that this module has written, by their parameter. A renamed resource keeps its file.
-fn sysctl_files() -> BTreeMap<String, String> {
-    let paths = fs::read_dir("/etc/sysctl.d").into_iter().flatten().flatten();
-    let paths = paths
-        .map(|it| it.path().display().to_string())
-        .filter(|it| it.starts_with(SYSCTL_PREFIX) && it.rsplit('.').next() == Some("conf"));
-    paths
-        .filter_map(|path| {
-            Some((config_file::text(&path).ok()?.split_once(" = ")?.0.to_owned(), path))
-        })
-        .collect()
+fn sysctl_files() -> std::result::Result<BTreeMap<String, String>, String> {
+    let mut files = BTreeMap::new();
+    for path in config_file::list("/etc/sysctl.d")?.iter().map(|it| it.display().to_string()) {
+        if path.starts_with(SYSCTL_PREFIX)
+            && path.rsplit('.').next() == Some("conf")
+            && let Some((parameter, _)) = config_file::text(&path)?.split_once(" = ")
+        {
+            files.insert(parameter.to_owned(), path);
+        }
+    }
+    Ok(files)
 }
 
 /// Refuses a parameter that another resource sets to another value, with dots for its slashes.
@@ -117,7 +118,7 @@ impl Resource for Sysctl {
     }
 
     async fn observe_all(&self, all: &[Instance]) -> Result<Vec<Result<Actual>>> {
-        let files = sysctl_files();
+        let files = sysctl_files()?;
         let observe = |parameter: &Instance| {
             let live = match config_file::read(live_path(name(parameter))) {
                 Err(_) if !parameter.is_present => None,
@@ -140,12 +141,12 @@ impl Resource for Sysctl {
     }
 
     async fn apply(&self, parameter: &Instance) -> Result {
-        set(parameter, &sysctl_files())
+        set(parameter, &sysctl_files()?)
     }
 
     async fn apply_all(&self, all: &[Instance]) -> Vec<Result> {
         let files = sysctl_files();
-        all.iter().map(|it| set(it, &files)).collect()
+        all.iter().map(|it| set(it, files.as_ref().map_err(String::as_str)?)).collect()
     }
 
     async fn preview(&self, differing: &[Instance]) -> BTreeMap<String, String> {

@@ -286,7 +286,7 @@ impl Units {
         for command in unit.file_commands(desired).await? {
             unit.change_file(command).await?;
         }
-        let record = self.records.find(desired);
+        let record = self.records.find(desired)?;
         let lags = record.as_ref().is_some_and(|it| it.has_other_drop_ins(desired));
         if desired.is_present
             && (!unit.is_active() || lags && !desired.refreshes.contains_key(&Refresh::Restart))
@@ -383,7 +383,7 @@ impl Resource for Units {
     /// Starts a unit again with the files that are there.
     async fn recover(&self, desired: &Instance) -> Result {
         let unit = show_one(name(desired)).await?;
-        if let Some(mut record) = self.records.find(desired) {
+        if let Ok(Some(mut record)) = self.records.find(desired) {
             self.records.count_start(&mut record, &unit, false);
             // A full disk must not keep it down.
             drop(self.records.write(desired, Some(&record)));
@@ -439,7 +439,8 @@ impl Resource for Units {
     /// Removes the drop-ins, and stops and disables a unit if Kraken was the one to start it. It
     /// keeps running if a declared one requires it.
     async fn leave(&self, desired: &Instance, was_created: bool) -> Result {
-        let Some(record) = self.records.read(&desired.name).filter(|it| !it.name.is_empty()) else {
+        let Some(record) = self.records.read(&desired.name)?.filter(|it| !it.name.is_empty())
+        else {
             return Ok(());
         };
         // At feature level 3, a tombstone has no name, and a renamed unit has a tombstone too.

@@ -169,7 +169,7 @@ impl Ledger {
         let (mut index, identity) = (lock(&self.index), &claim.identity);
         let mut write = || {
             let old = index.entries.get(identity);
-            if old.is_none() && self.path(identity, "json").exists() {
+            if old.is_none() && self.path(identity, "json").try_exists()? {
                 return Err(io::Error::other("it is damaged; move it and its versions away"));
             }
             let mut entry = old.cloned().unwrap_or_else(|| Entry::new(identity));

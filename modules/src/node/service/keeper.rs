@@ -156,18 +156,20 @@ impl Keeper {
         }
     }
 
-    /// Stops all services, because the node stops and is not to leave them.
-    pub(super) async fn shut_down(&self, grace: Duration) {
+    /// Stops all services, because the node stops and is not to leave them. Returns whether all
+    /// have stopped.
+    pub(super) async fn shut_down(&self, grace: Duration) -> bool {
         let slots: Vec<Arc<Slot>> = lock(&self.slots).values().cloned().collect();
         let stops = slots.iter().map(|slot| async {
             let _gate = slot.gate.lock().await;
-            let Some(up) = slot.up() else { return };
+            let Some(up) = slot.up() else { return true };
             let rule = StopRule { grace_ms: whole_ms(grace), ..slot.stop_rule() };
-            if let Err(error) = ending::end(&up, &rule, &CancellationToken::new()).await {
-                tracing::error!(service = %slot.name, %error, "left running");
-            }
+            let ended = ending::end(&up, &rule, &CancellationToken::new()).await;
+            ended
+                .inspect_err(|error| tracing::error!(service = %slot.name, %error, "left running"))
+                .is_ok()
         });
-        futures_util::future::join_all(stops).await;
+        futures_util::future::join_all(stops).await.into_iter().all(|it| it)
     }
 
     async fn carry_out(self: &Arc<Self>, ask: &Mutate) -> Outcome {

@@ -89,7 +89,10 @@ async fn stop_unclaimed(unclaimed: Weak<RefCell<BTreeSet<PathBuf>>>, kit: Kit, c
     tokio::time::sleep(CLAIM_WITHIN).await;
     let folders = unclaimed.upgrade().map_or_default(|it| it.take());
     let stop = async |data: PathBuf| {
-        adopt(Kit { data: data.clone(), ..kit.clone() }, &config)?.shut_down(SHUTDOWN_GRACE).await;
+        let keeper = adopt(Kit { data: data.clone(), ..kit.clone() }, &config)?;
+        if !keeper.shut_down(SHUTDOWN_GRACE).await {
+            return Err(io::Error::other("it is still running"));
+        }
         let folder = data.display();
         kit.reporter.log(&format!(
             "stopped a solo whose assignment to this node has ended or not arrived; its folder is \
@@ -267,7 +270,7 @@ impl Backend for Tasks {
         step("Limit").await
     }
 
-    /// Stops a task and removes its folder, unless a restore or a crash may be why it is gone.
+    /// Stops a task and then removes its folder, unless a restore or a crash may be why it is gone.
     async fn forget(&self, task: &Task) {
         let Some(keeper) = task.state.keeper.get() else { return };
         let (view, reporter) = (task.view(), &self.kit.reporter);
@@ -280,10 +283,12 @@ impl Backend for Tasks {
         if is_restored && view.key.kind.as_str() != SOLO && !self.hold(&view, keeper).await {
             return;
         }
-        keeper.shut_down(SHUTDOWN_GRACE).await;
-        if is_restored || task.state.is_inherited.get() {
+        let has_stopped = keeper.shut_down(SHUTDOWN_GRACE).await;
+        if !has_stopped || is_restored || task.state.is_inherited.get() {
             let (task, folder) = (&view.key, folder.display());
-            let why = if is_restored {
+            let why = if !has_stopped {
+                format!("{task} could not be stopped")
+            } else if is_restored {
                 format!("a restore may have removed {task}")
             } else {
                 format!("{task} may have left this node while its agent was down")

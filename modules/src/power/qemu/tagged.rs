@@ -26,7 +26,17 @@ impl Qemu {
         let mut all = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
-            let Ok(tag) = fs::read_to_string(entry.path().join(TAG)) else { continue };
+            let tag = match fs::read_to_string(entry.path().join(TAG)) {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                    ) =>
+                {
+                    continue;
+                }
+                tag => tag?,
+            };
             match read(&entry.path(), None).await {
                 Ok(Reading::Off) => {}
                 reading => all.push((

@@ -68,7 +68,7 @@ impl Memberships {
     }
 
     fn read(&self, name: &str) -> Option<Record> {
-        serde_json::from_slice(&config_file::read(self.path(name)).ok()??).ok()
+        config_file::json(self.path(name)).ok()?
     }
 
     fn write(&self, name: &str, record: Option<&Record>) -> Result {
@@ -80,7 +80,7 @@ impl Memberships {
         let [users, groups] = tables;
         let row = users.get(&user.name).filter(|_| user.is_enforced && user.is_present);
         let Some((row, has)) = row.zip(declared_groups(user, groups)) else { return Ok(()) };
-        let before = self.read(&user.name);
+        let before: Option<Record> = config_file::json(self.path(&user.name))?;
         let is_still_needed = |it: &Record| {
             heir_of(it, &user.name, tables)
                 .is_some_and(|heir| !groups_of(&heir[0], groups).is_disjoint(&it.declared))
@@ -232,7 +232,7 @@ impl Memberships {
         for group in &revoked {
             tool::run(&["gpasswd", "--delete", &name, "--", group]).await?;
             // If somebody adds the account again, that is no longer a grant of Kraken's.
-            let mut record = self.read(&user.name).unwrap_or_default();
+            let mut record: Record = config_file::json(self.path(&user.name))?.unwrap_or_default();
             record.declared.remove(group);
             record.taken_back.extend(record.added.take(group));
             self.write(&user.name, Some(&record))?;

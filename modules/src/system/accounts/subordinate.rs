@@ -32,7 +32,7 @@ fn rows(table: &str) -> Result<Vec<(String, Range)>> {
 }
 
 fn read(file: &Path) -> Option<Ranges> {
-    serde_json::from_slice(&config_file::read(file).ok()??).ok()
+    config_file::json(file).ok()?
 }
 
 /// Writes the ranges of a user to its file.
@@ -70,6 +70,8 @@ pub(super) fn arguments(file: &Path, name: &str) -> Vec<Argument> {
 
 /// Gives a user that has returned its noted ranges.
 pub(super) async fn give_back(file: &Path, name: &str) -> Result {
+    // A file that cannot be read must not count as one without free ranges.
+    config_file::read(file)?;
     let mut arguments = Vec::new();
     for (table, own) in TABLES.iter().zip(free(file, name).unwrap_or_default()) {
         arguments.extend(own.iter().map(|it| (table.2, format!("{}-{}", it.start(), it.end()))));

@@ -89,7 +89,7 @@ impl MountPoints {
     /// Unmounts a path, and notes the units that stop with it.
     pub(super) async fn remove(&self, path: &str) -> Result<BoundUnits> {
         let (units, note) = (BoundUnits::of(path).await?, self.stopped(path));
-        let earlier = note.read();
+        let earlier = note.read()?;
         note.add(units.names().cloned())?;
         note.add_down().await?;
         let Err(error) = unmount(path).await else { return Ok(units) };

@@ -146,27 +146,30 @@ impl Records {
         self.directory.join(format!("{key}.json"))
     }
 
-    pub(super) fn read(&self, key: &str) -> Option<Record> {
-        serde_json::from_slice(&fs::read(self.path(key)).ok()?).ok()
+    pub(super) fn read(&self, key: &str) -> Result<Option<Record>> {
+        Ok(config_file::json(self.path(key))?)
     }
 
     /// The record of a unit under its present key.
-    pub(super) fn find(&self, desired: &Instance) -> Option<Record> {
-        self.read(&desired.name).filter(|it| it.is_of(&desired.identity))
+    pub(super) fn find(&self, desired: &Instance) -> Result<Option<Record>> {
+        Ok(self.read(&desired.name)?.filter(|it| it.is_of(&desired.identity)))
     }
 
     /// Takes over the record of the same unit from a key that is gone.
-    fn inherit(&self, desired: &Instance) -> Option<Record> {
-        fs::read_dir(&self.directory).ok()?.flatten().find_map(|file| {
-            let key = file.file_name().to_str()?.strip_suffix(".json")?.to_owned();
-            let is_gone = !resource::is_enforced(&desired.node.cfg, &format!("/units/{key}/"));
-            let record =
-                is_gone.then(|| self.read(&key))?.filter(|it| it.is_of(&desired.identity))?;
-            if desired.is_enforced {
-                fs::rename(file.path(), self.path(&desired.name)).ok()?;
+    fn inherit(&self, desired: &Instance) -> Result<Option<Record>> {
+        for file in config_file::list(&self.directory)? {
+            let key = file.file_name().and_then(|it| it.to_str()?.strip_suffix(".json"));
+            if let Some(key) = key
+                && !resource::is_enforced(&desired.node.cfg, &format!("/units/{key}/"))
+                && let Some(record) = self.read(key)?.filter(|it| it.is_of(&desired.identity))
+            {
+                if desired.is_enforced {
+                    fs::rename(&file, self.path(&desired.name))?;
+                }
+                return Ok(Some(record));
             }
-            Some(record)
-        })
+        }
+        Ok(None)
     }
 
     pub(super) fn write(&self, desired: &Instance, record: Option<&Record>) -> Result {
@@ -195,18 +198,18 @@ impl Records {
     /// Brings the record of a unit up to date with what has happened without this module. It is
     /// written only if the unit is enforced.
     pub(super) fn follow(&self, desired: &Instance, unit: &Unit, now: &Inputs) -> Result<Record> {
-        let at_boot = || self.read(&desired.name).filter(|it| it.name.is_empty());
+        let at_boot = self.read(&desired.name)?.filter(|it| it.name.is_empty());
         let found = || {
             [(DROP_INS.to_owned(), unit.drop_ins().unwrap_or_default().into_values().collect())]
                 .into()
         };
-        let mut record =
-            self.find(desired).or_else(|| self.inherit(desired)).unwrap_or_else(|| Record {
-                name: name(desired).to_owned(),
-                ran_before: !unit.is_stopped() || unit.is_queued(),
-                taken: at_boot().map_or_else(found, |it| it.taken),
-                ..Record::default()
-            });
+        let known = self.find(desired)?.map_or_else(|| self.inherit(desired), |it| Ok(Some(it)))?;
+        let mut record = known.unwrap_or_else(|| Record {
+            name: name(desired).to_owned(),
+            ran_before: !unit.is_stopped() || unit.is_queued(),
+            taken: at_boot.map_or_else(found, |it| it.taken),
+            ..Record::default()
+        });
         if let Some((_, digests)) =
             record.pending.take_if(|it| unit.is_active() && it.0 != unit.get("InvocationID"))
         {

@@ -59,9 +59,9 @@ fn with_stopped(units: &[(String, Unit)], is_first: impl Fn(&Unit) -> bool) -> B
 }
 
 impl StoppedUnits<'_> {
-    pub(in crate::system) fn read(&self) -> BTreeSet<String> {
-        let text = config_file::text(&self.path).unwrap_or_default();
-        text.strip_prefix(self.boot).unwrap_or_default().lines().map(str::to_owned).collect()
+    pub(in crate::system) fn read(&self) -> Result<BTreeSet<String>> {
+        let text = config_file::text(&self.path)?;
+        Ok(text.strip_prefix(self.boot).unwrap_or_default().lines().map(str::to_owned).collect())
     }
 
     pub(in crate::system) fn write(&self, units: BTreeSet<String>) -> Result {
@@ -70,13 +70,13 @@ impl StoppedUnits<'_> {
     }
 
     fn extend(&self, units: impl IntoIterator<Item = String>) -> Result {
-        self.write(self.read().into_iter().chain(units).collect())
+        self.write(self.read()?.into_iter().chain(units).collect())
     }
 
     /// Notes units that are about to stop. That must not look as if a person had stopped them.
     pub(in crate::system) fn add(&self, units: impl IntoIterator<Item = String>) -> Result {
         let units = BTreeSet::from_iter(units);
-        self.watched().write(&self.watched().read() - &units)?;
+        self.watched().write(&self.watched().read()? - &units)?;
         self.extend(units)
     }
 
@@ -105,8 +105,8 @@ impl StoppedUnits<'_> {
     /// Forgets the watched units that have run for long enough, or that somebody has stopped, reset
     /// or declared `STOP`. Returns those that are [down](Self::down).
     async fn update_watched(&self, beside: &Instance) -> Result<BTreeSet<String>> {
-        let (all, last) = (show_all(self.watched().read()).await?, self.sibling("crashed"));
-        let (mut down, before) = (down_among(&all).await, last.read());
+        let (all, last) = (show_all(self.watched().read()?).await?, self.sibling("crashed"));
+        let (mut down, before) = (down_among(&all).await, last.read()?);
         down.retain(|it| is_to_run(beside, it) != Some(false));
         let (recovered, rest): (Vec<_>, Vec<_>) = all
             .into_iter()
@@ -120,10 +120,10 @@ impl StoppedUnits<'_> {
         };
         let settled = recovered.into_iter().chain(rest).filter(|it| is_settled(&it.1));
         // A step may have noted some since they were shown.
-        let settled = &settled.map(|it| it.0).collect::<BTreeSet<_>>() & &self.watched().read();
+        let settled = &settled.map(|it| it.0).collect::<BTreeSet<_>>() & &self.watched().read()?;
         if !settled.is_empty() {
-            self.write(&(&self.read() - &settled) | &(&due & &settled))?;
-            self.watched().write(&self.watched().read() - &settled)?;
+            self.write(&(&self.read()? - &settled) | &(&due & &settled))?;
+            self.watched().write(&self.watched().read()? - &settled)?;
         }
         if down != before {
             last.write(down.clone())?;
@@ -133,7 +133,7 @@ impl StoppedUnits<'_> {
 
     /// The watched units that have crashed or quit, and those that have stopped with them.
     pub(in crate::system) async fn down(&self) -> Result<BTreeSet<String>> {
-        Ok(down_among(&show_all(self.watched().read()).await?).await)
+        Ok(down_among(&show_all(self.watched().read()?).await?).await)
     }
 
     /// Adds the units that are [down](Self::down), because the next change may be their remedy.
@@ -150,7 +150,7 @@ impl StoppedUnits<'_> {
         } else {
             self.down().await?
         };
-        if let Some(units) = list(self.read()) {
+        if let Some(units) = list(self.read()?) {
             return Ok(Some(format!("Kraken has yet to start {units} again")));
         }
         Ok(list(down).map(|units| {
@@ -169,7 +169,7 @@ impl StoppedUnits<'_> {
         with_down: bool,
     ) -> Result<Vec<String>> {
         let down = if with_down { self.down().await? } else { BTreeSet::new() };
-        let all = show_all(undeclared(&self.read() | &down, beside)).await?.into_iter();
+        let all = show_all(undeclared(&self.read()? | &down, beside)).await?.into_iter();
         Ok(all.filter(|(_, it)| it.get("CanStart") == "yes").map(|it| it.0).collect())
     }
 

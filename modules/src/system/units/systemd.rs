@@ -253,12 +253,10 @@ impl Unit {
 
     /// The drop-ins that this module has written, by name.
     pub(super) fn drop_ins(&self) -> Result<BTreeMap<String, String>> {
-        let entries = fs::read_dir(self.directory()).into_iter().flatten().flatten();
-        let ours = entries.filter_map(|it| {
-            Some((
-                it.file_name().to_str()?.strip_prefix("kraken-")?.strip_suffix(".conf")?.to_owned(),
-                it.path(),
-            ))
+        let ours = config_file::list(self.directory())?.into_iter().filter_map(|path| {
+            let name =
+                path.file_name()?.to_str()?.strip_prefix("kraken-")?.strip_suffix(".conf")?;
+            Some((name.to_owned(), path.clone()))
         });
         ours.map(|(name, path)| Ok((name, config_file::text(path)?))).collect()
     }
