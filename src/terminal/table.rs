@@ -82,6 +82,8 @@ impl<const COLUMNS: usize> Rows<COLUMNS> {
             table.enforce_styling();
         }
         for (column, width) in table.column_iter_mut().zip(&fitted) {
+            // Spaces within a style are not trimmed, and would wrap a line that just fits.
+            let gap = if column.index + 1 < fitted.len() { gap } else { 0 };
             column.set_padding((0, u16::try_from(gap).unwrap_or_default()));
             let with_gap = u16::try_from(width.saturating_add(gap)).unwrap_or(u16::MAX);
             column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(with_gap)));
