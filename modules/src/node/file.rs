@@ -232,7 +232,8 @@ impl Module for Files {
             |error: io::Error| ConfigureError::Start(format!("cannot use its folder: {error}"));
         let data = std::path::absolute(kit.data).map_err(start)?;
         let root = config.root.map_or_else(|| Ok(data.join("files")), std::path::absolute);
-        let folder = Folder::open(&data, root.map_err(start)?).map_err(start)?;
+        let opened = kit.reporter.secrets().clone();
+        let folder = Folder::open(&data, root.map_err(start)?, opened).map_err(start)?;
         let (node, reporter) = (kit.node, kit.reporter);
         let (mounts, blobs) = (Mounts::of_process(), Arc::new(Blobs::new(&data)));
         let (told, held, renderings, index, latest) = <_>::default();
@@ -257,7 +258,7 @@ impl Module for Files {
 /// Writes the files that Cfg asks for before there is an agent, which later finds them as it wants
 /// them. `data` is the module's folder. What cannot be written yet is left to the agent. Blocks.
 pub fn lay(node: &Name, cfg: &State, data: &std::path::Path) -> io::Result<()> {
-    let folder = Folder::open(data, data.join("files"))?;
+    let folder = Folder::open(data, data.join("files"), <_>::default())?;
     for name in names(cfg, TOP).into_iter().flat_map(Name::new) {
         if cfg.get(&format!("{TOP}/{name}/state")) == Some(&"PRESENT".into())
             && resource::is_enforced(cfg, &format!("{TOP}/{name}/"))

@@ -48,3 +48,8 @@ async fn a_private_source_is_only_as_readable_as_its_mode_says() -> Result<()> {
 async fn a_secret_goes_into_a_public_file_only_if_its_mode_is_declared() -> Result<()> {
     on_a_fleet(Shape::of(1, 1), "secrets_in_public_files").await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wider_mode_is_restored_only_once_the_secret_is_gone() -> Result<()> {
+    on_a_fleet(Shape::of(1, 1), "restored_modes_keep_secrets_private").await
+}

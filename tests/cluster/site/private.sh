@@ -95,9 +95,11 @@ private_sources() {
   printf 'Zq7vX1kLp0\n{{ node.name }}\n' >site/key.j2
   head -c 5000000 /dev/urandom >site/large
   echo hello >site/tree/public
+  install -D -m 644 site/key site/vault/key
+  chmod 700 site/vault
   chmod -R go= site/{key,key.j2,large,strict,tree/key,tree/closed}
   declared() { echo "{kind: profile, name: web, cfg: {selector: role=web, node: {files: {$1}}}}" >site/web.yaml; }
-  for file in 'source: key' 'source: large' 'source: strict' 'templateFile: key.j2'; do
+  for file in 'source: key' 'source: large' 'source: strict' 'source: vault/key' 'templateFile: key.j2'; do
     declared "x: {$file}"
     fails 'is private*files/x has no mode' kraken apply -f site/web.yaml
   done
@@ -134,4 +136,22 @@ secrets_in_public_files() {
       a: {path: $PWD/new, create: true, match: ^a, line: a}, z: {path: $PWD/new, create: true, $line}},
     files: {l: {path: $PWD/closed, mode: '0640'}, o: {path: $PWD/open, mode: '0644'}, f: {path: $PWD/whole, $whole, mode: '0600'}}"
   [[ $(grep -l hunter2 closed open new whole | xargs stat -c %a | xargs) = '640 644 600 600' ]]
+}
+
+restored_modes_keep_secrets_private() {
+  local before line="lines: {l: {path: $PWD/conf, match: ^pw, line: 'pw {{ secret(\"db\") }}'}}"
+  local file="files: {f: {path: $PWD/conf, mode: '0600', onLeave: RESTORE}}"
+  kraken label n1 role=web
+  printf hunter2 | kraken secret set db
+  echo old | install -m 644 /dev/stdin conf
+  before=$(kraken get nodes -o json | jq .revision)
+  settles "$line, $file"
+  kraken rollback "$before" --all
+  converged n1
+  [[ $(stat -c %a conf) = 644 && $(<conf) = old ]]
+
+  settles "$line, $file"
+  declares "$line"
+  soon says 'has a secret, which its earlier mode 0644' kraken events n1
+  [[ $(stat -c %a conf) = 600 ]]
 }

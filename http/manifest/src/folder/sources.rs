@@ -109,6 +109,8 @@ pub(super) struct Reference {
     prefix: String,
     name: String,
     is_template: bool,
+    /// The file that names it.
+    manifest: PathBuf,
     pub(super) local: PathBuf,
     pub(super) line: u64,
 }
@@ -140,6 +142,7 @@ impl Reference {
                         prefix: format!("{top}{name}/"),
                         name: name.to_owned(),
                         is_template: key == "templateFile",
+                        manifest: file.to_owned(),
                         local: file.with_file_name("").join(local),
                         line: document.typed.get(path).map_or(0, |it| it.place.line),
                     });
@@ -202,8 +205,9 @@ impl Reference {
     fn check_readers(&self, local: &Path) -> Result<(), String> {
         let is_decided =
             self.value("mode").is_some() || self.value("state").is_some_and(|it| it == "ABSENT");
-        match private_mode(local).filter(|_| !is_decided) {
-            Some(mode) => Err(format!(
+        let own = private_mode(local).map(|mode| (local.to_owned(), mode));
+        match own.or_else(|| closed_folder(local, &self.manifest)).filter(|_| !is_decided) {
+            Some((local, mode)) => Err(format!(
                 "{} is private (mode {mode:04o}), and files/{} has no mode; set one, or run \
                  `chmod -R o+rX` on the source if every user may read it",
                 local.display(),
@@ -289,6 +293,16 @@ fn private_mode(path: &Path) -> Option<u32> {
         .ok()
         .map(|it| it.permissions().mode() & 0o7777)
         .filter(|it| it & OTHERS_READ == 0)
+}
+
+/// A folder above a source that not every user can enter, with its mode. Those that are above the
+/// manifest too, such as a home, say nothing about this source.
+fn closed_folder(source: &Path, manifest: &Path) -> Option<(PathBuf, u32)> {
+    let (source, manifest) = (source.canonicalize().ok()?, manifest.canonicalize().ok()?);
+    source.ancestors().skip(1).take_while(|it| !manifest.starts_with(it)).find_map(|folder| {
+        let mode = fs::metadata(folder).ok()?.permissions().mode() & 0o7777;
+        (mode & 0o001 == 0).then(|| (folder.to_owned(), mode))
+    })
 }
 
 /// A warning if Vim or Emacs gives such a name to a swap, backup or lock file.

@@ -19,6 +19,7 @@ use std::{
 use kraken_actors::module::{
     MutateError,
     resource::{ledger::Ledger, refreshes::Refreshes},
+    secrets::Secrets,
 };
 use kraken_engine::model::{
     command::PROPOSAL_BYTES_MAX, id::Name, mutex::lock, resource, state::State,
@@ -137,6 +138,8 @@ pub(super) struct Folder {
     ledger: Ledger,
     refreshes: Refreshes,
     secrets: SecretFiles,
+    /// Recognises the secrets that this node has opened.
+    opened: Secrets,
     /// The names of the tombstones. A poll with an earlier Cfg must not bring their records back.
     leaving: Mutex<BTreeSet<String>>,
     records: PathBuf,
@@ -172,13 +175,22 @@ impl Error {
 
 impl Folder {
     /// Opens the folder of the module; relative paths start at `root`.
-    pub(super) fn open(data: &Path, root: PathBuf) -> io::Result<Self> {
+    pub(super) fn open(data: &Path, root: PathBuf, opened: Secrets) -> io::Result<Self> {
         let records = data.join(RECORDS);
         private::create_folder(&records)?;
         private::create_folder_with(&root, 0o755)?;
         let (ledger, blobs) = (Ledger::open(data)?, data.join(blobs::FOLDER));
         let (refreshes, secrets) = (Refreshes::beside(data), SecretFiles::beside(data));
-        Ok(Self { ledger, refreshes, secrets, leaving: Mutex::default(), records, blobs, root })
+        Ok(Self {
+            ledger,
+            refreshes,
+            secrets,
+            opened,
+            leaving: Mutex::default(),
+            records,
+            blobs,
+            root,
+        })
     }
 
     pub(super) fn ledger(&self) -> &Ledger {

@@ -4,7 +4,7 @@
 //! that this module wrote, as the history of Cfg has it.
 
 use std::{
-    fs,
+    fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -117,7 +117,7 @@ impl Folder {
         claim.location = location.key();
         let record = record.as_ref().and_then(|it| it.of_file(at, &location));
         if record.is_none() && !is_removal && snapshot::is_special(at) {
-            let source = std::io::Error::other(snapshot::SPECIAL);
+            let source = io::Error::other(snapshot::SPECIAL);
             return Err(Error::Unsaved { path: at.to_owned(), source });
         }
         if let Some(record) = record.filter(|it| !it.is_unmanaged) {
@@ -273,6 +273,14 @@ impl Folder {
         if snapshot::compare(found.as_ref(), Some(&original), None).is_equal() {
             return Ok(());
         }
+        if let Some(found) = &found {
+            let path = PathBuf::from(&revert.identity);
+            self.check_readers(&route.path, found, &original).map_err(|source| Error::Io {
+                what: "restore",
+                path,
+                source,
+            })?;
+        }
         if found
             .as_ref()
             .is_some_and(|it| it.body == original.body && matches!(it.body, Body::File(_)))
@@ -301,6 +309,23 @@ impl Folder {
             written = written.and_then(|()| self.secrets.add(&route.path.canonicalize()?));
         }
         written.map_err(|source| Error::Io { what: "restore", path, source })
+    }
+
+    /// Refuses to let more users read a file whose content stays and still has a secret.
+    fn check_readers(&self, path: &Path, found: &Item, original: &Item) -> io::Result<()> {
+        let mode = original.access.mode;
+        let adds_readers = mode & !found.access.mode & 0o044 != 0;
+        if !adds_readers || original.body != Body::File(None) || !self.secrets.contains_path(path) {
+            return Ok(());
+        }
+        let content = String::from_utf8_lossy(&fs::read(path)?).into_owned();
+        if self.opened.mask(content.as_str()) == content {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "it has a secret, which its earlier mode {mode:04o} would let more users read; remove \
+             the secret from it, or declare its mode"
+        )))
     }
 
     /// `None` if the file cannot be found.
