@@ -123,6 +123,33 @@ pub(super) fn require_complete(named: &[PathBuf], bundle: &Bundle) -> Result<(),
     ))
 }
 
+/// Refuses files in a checkout that git cannot read, if it could be stale: commits were applied.
+pub(super) async fn require_readable(named: &[PathBuf], client: &Client) -> Result<(), Failure> {
+    let is_unreadable = |path: &PathBuf| {
+        path.ancestors().find(|it| it.join(".git").exists()).is_some_and(|top| {
+            git(top, &["rev-parse"])
+                .is_none_or(|it| String::from_utf8_lossy(&it.stderr).contains("safe.directory"))
+        })
+    };
+    let Some(path) = named.iter().filter_map(|it| it.canonicalize().ok()).find(is_unreadable)
+    else {
+        return Ok(());
+    };
+    let writes = client.revisions(WRITES_SEARCHED).await?;
+    if !writes.items.iter().any(|it| it.note.as_deref().and_then(Commit::read).is_some()) {
+        return Ok(());
+    }
+    let why = format!(
+        "cannot tell whether {} is stale: git is not installed, or the checkout belongs to another \
+         user",
+        path.display()
+    );
+    Err(Failure::new(Exit::Refused, why).hint(
+        "nothing was changed; install git, see safe.directory in `git help config`, or add \
+         --allow-stale to apply it as it is",
+    ))
+}
+
 impl Checkout {
     /// That of the first file or folder that git tracks, if there is one and git is installed.
     pub(super) fn of(named: &[PathBuf], console: &Console) -> Option<Self> {

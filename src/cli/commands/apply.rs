@@ -91,6 +91,8 @@ impl Args {
                 checkout.require_current(client).await?;
             }
             how.note = Some(checkout.note(self.note.as_deref()));
+        } else if !self.plan && !self.allow_stale {
+            checkout::require_readable(&self.file, client).await?;
         }
         if self.plan {
             let plans = client.plan_set(text, &how).await.map_err(named)?;

@@ -46,6 +46,7 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
         shell.fails(&format!("kraken apply -f {stale}"), "run `git pull` first").await?;
     }
     shell.says("kraken apply -f old --plan", "run `git pull` first").await?;
+    shell.fails("PATH=/none $(command -v kraken) apply -f old", "git is not installed").await?;
     assert_eq!(shell.run(last).await?, before);
     shell.run("kraken apply -f old/q.yaml --allow-stale; sed -i s/1/5/ old/p.yaml").await?;
     shell.fails("kraken apply -f old", "run `git pull` first").await?;
