@@ -11,7 +11,7 @@ use kraken_engine::{
         id::{ClusterId, Name},
         object::Object,
         security::{
-            Authority, Class, Denial, Enrolment, Fingerprint, Operation, Purpose, Security,
+            Authority, Class, Denial, Enrolment, Fingerprint, Mode, Operation, Purpose, Security,
         },
         time::Millis,
     },
@@ -85,6 +85,12 @@ impl Registrar {
                 let by = known.unwrap_or_else(|| format!("key/{}", key.short()));
                 self.audit.note(&by, from, &action, Some(refusal.to_string())).await;
                 match refusal {
+                    // A node that is denied tries without a key, which only hides this cause.
+                    Refusal::Denied(denial @ Denial::TokenNeeded(_))
+                        if self.tls().mode() == Mode::Required =>
+                    {
+                        Reply::Refused(denial.to_string())
+                    }
                     Refusal::Denied(denial) => Reply::Denied(denial),
                     refusal => Reply::Refused(refusal.to_string()),
                 }

@@ -67,7 +67,15 @@ async fn a_default_member_serves_only_root_and_its_user_and_only_at_its_socket()
     }
     shell.says("curl -s --unix-socket home/m1/kraken.sock localhost/v1/nodes", r#""m1""#).await?;
     let agent = format!("timeout 5 kraken agent --name n1 --data n1 -s agent.parents={sync}");
-    shell.soon(&format!("{agent} || true"), "token_needed").await
+    shell.soon(&format!("{agent} || true"), "token_needed").await?;
+
+    let [http2, raft2, sync2] = [ports::free()?, ports::free()?, ports::free()?];
+    let listen = format!("-s http.listen={http2} -s raft.listen={raft2} -s sync.listen={sync2}");
+    let line = format!("../kraken server --name m2 --data m2 --exit-with-parent {listen}");
+    let (_second, shell) =
+        (job(&folder, "m2", &line)?, shell.with("KRAKEN_SERVER", http2.to_string()));
+    shell.soon("kraken cluster status", "not in a cluster").await?;
+    shell.fails(&format!("kraken cluster join {raft}"), "token_needed").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
