@@ -2,6 +2,7 @@
 //!
 //! `records/<name>.json` in the module's folder holds what was written last of each file.
 
+mod error;
 mod originals;
 mod record;
 mod staged;
@@ -17,7 +18,6 @@ use std::{
 };
 
 use kraken_actors::module::{
-    MutateError,
     resource::{ledger::Ledger, refreshes::Refreshes},
     secrets::Secrets,
 };
@@ -29,6 +29,7 @@ use nix::{errno::Errno, fcntl::OFlag, unistd::Uid};
 
 use self::record::{Origin, Record};
 pub(super) use self::{
+    error::Error,
     originals::{claim, unreachable},
     staged::Staged,
 };
@@ -70,68 +71,6 @@ pub(super) struct Contents {
     pub(super) access: Access,
 }
 
-/// Why a file could not be written or removed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
-    /// What is asked for cannot be.
-    #[error(transparent)]
-    Wanted(#[from] wanted::Error),
-    /// The file or a folder of it.
-    #[error("cannot {what} {path:?}: {source}")]
-    Io {
-        /// What was tried.
-        what: &'static str,
-        /// The file or folder.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// Not a thing to replace by a file.
-    #[error("{path:?} is {what}; move it away")]
-    InTheWay {
-        /// The place.
-        path: PathBuf,
-        /// What is there.
-        what: String,
-    },
-    /// Not a regular file, and Cfg declares nothing to replace it with.
-    #[error("{path:?} is not a regular file, and no content is declared; {remedy}")]
-    NotRegular {
-        /// The place.
-        path: PathBuf,
-        /// What to declare.
-        remedy: &'static str,
-    },
-    /// The file cannot be read in order to save it.
-    #[error(
-        "{path:?} is unchanged, because it cannot be saved: {source}; \
-         to change it without a copy, set `save: false`"
-    )]
-    Unsaved {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// It is unknown whether this module created the file.
-    #[error(
-        "the record {0:?} is damaged, so it is unknown whether Kraken created the file; \
-         delete that record, and the file if it is not wanted"
-    )]
-    Damaged(PathBuf),
-    /// The ledger cannot be read or written.
-    #[error("{0}")]
-    Ledger(String),
-    /// Drift that Cfg says to leave.
-    #[error("{path:?} has drifted, and onDrift is REPORT: {drift}")]
-    OnlyReported {
-        /// The place.
-        path: PathBuf,
-        /// How it differs.
-        drift: String,
-    },
-}
-
 /// The folder of the module, and where relative paths start.
 #[derive(Debug)]
 pub(super) struct Folder {
@@ -145,32 +84,6 @@ pub(super) struct Folder {
     records: PathBuf,
     blobs: PathBuf,
     root: PathBuf,
-}
-
-impl From<Error> for MutateError {
-    fn from(error: Error) -> Self {
-        if error.is_permanent() { Self::permanent(error) } else { Self::transient(error) }
-    }
-}
-
-impl Error {
-    /// Whether only a change of Cfg can help: what is the matter outside may pass by itself.
-    fn is_permanent(&self) -> bool {
-        match self {
-            Self::Wanted(error) => error.is_permanent(),
-            // Whoever put something there may move it away.
-            Self::InTheWay { .. }
-            | Self::NotRegular { .. }
-            | Self::Unsaved { .. }
-            | Self::Damaged(_)
-            | Self::Ledger(_) => false,
-            Self::OnlyReported { .. } => true,
-            Self::Io { source, .. } => {
-                let kinds = [io::ErrorKind::InvalidInput, io::ErrorKind::InvalidFilename];
-                kinds.contains(&source.kind())
-            }
-        }
-    }
 }
 
 impl Folder {
