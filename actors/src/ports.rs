@@ -3,7 +3,7 @@
 
 use std::{
     fs, io,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr},
     ops::Range,
     os::{
         linux::net::SocketAddrExt as _,
@@ -13,6 +13,7 @@ use std::{
 };
 
 use kraken_engine::model::mutex::lock;
+use tokio::net::TcpSocket;
 
 /// The lowest port that is given out.
 const LOWEST: u16 = 10_000;
@@ -32,11 +33,19 @@ pub fn free() -> io::Result<SocketAddr> {
     loop {
         let ports = blocks.last_mut().into_iter().flat_map(|(_, ports)| ports);
         let mut addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        if let Some(address) = addresses.find(|address| TcpListener::bind(address).is_ok()) {
+        if let Some(address) = addresses.find(|address| probe(*address).is_ok()) {
             return Ok(address);
         }
         blocks.push(reserve()?);
     }
+}
+
+/// Whether a process could listen at an address. The probe itself does not listen, because a child
+/// that another thread starts would inherit it and block the port for a moment.
+pub fn probe(address: SocketAddr) -> io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 fn reserve() -> io::Result<(UnixDatagram, Range<u16>)> {
@@ -68,6 +77,6 @@ mod tests {
         // What another process would get.
         let (_socket, other) = reserve().unwrap();
         assert!(given.iter().all(|address| !other.contains(&address.port())));
-        assert!(given.iter().all(|address| TcpListener::bind(address).is_ok()));
+        assert!(given.iter().all(|address| std::net::TcpListener::bind(address).is_ok()));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -334,8 +334,8 @@ fn simulation(node: &Node) -> Result<toml::Table, Failure> {
 
 /// The address, if it can be listened at.
 fn checked(address: SocketAddr) -> Result<SocketAddr, Failure> {
-    match TcpListener::bind(on_loopback(address)?) {
-        Ok(_) => Ok(address),
+    match ports::probe(on_loopback(address)?) {
+        Ok(()) => Ok(address),
         Err(error) => Err(Failure::failed(format!("cannot listen on {address}: {error}")).hint(
             "is another `kraken up` running? stop it, or use any free port: kraken up --http \
              127.0.0.1:0",
@@ -426,7 +426,7 @@ mod tests {
     #[test]
     fn a_taken_or_far_address_is_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         for (http, expected) in [
             (taken.local_addr().unwrap(), "cannot listen on "),
             (([0, 0, 0, 0], 1).into(), "0.0.0.0:1 is not loopback; `up` is for one machine"),
