@@ -109,6 +109,8 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
         cluster.converged(&["n1"], PATIENCE).await?;
         let (services, writers) =
             (cluster.services().await?, Writers::start(2, |_| cluster.edge())?);
+        // An agent of feature level 4 lacks nothing that the scenarios would ask of it.
+        let lacks_features = release.commit() != "38c28c45";
         // Each release leads while a member of the other one catches up.
         for (leader, node, binary) in [
             ("m2", "m1", new),
@@ -117,7 +119,7 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
             ("m1", "m3", new),
             ("m3", "n1", new),
         ] {
-            if node == "n1" {
+            if node == "n1" && lacks_features {
                 let is_level_3 = release.commit() == "f904faa";
                 let scenario = if is_level_3 { "level_3_agent" } else { "old_agent" };
                 crate::site::scenario(&cluster, scenario).await?;
@@ -130,7 +132,9 @@ async fn members_of_two_releases_form_one_quorum() -> Result<()> {
             cluster.start_node(node)?;
             cluster.ready().await?;
         }
-        crate::site::scenario(&cluster, "upgraded_agent").await?;
+        if lacks_features {
+            crate::site::scenario(&cluster, "upgraded_agent").await?;
+        }
         assert_eq!(writers.lost(), 0, "{release:?}");
         let history = writers.stop().await?;
         for member in cluster.members() {
