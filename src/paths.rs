@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use kraken_engine::model::text;
+use kraken_os::text;
 use nix::unistd::{Uid, User};
 
 use crate::exit::{Exit, Failure};
@@ -19,7 +19,7 @@ use crate::exit::{Exit, Failure};
 pub(crate) fn text(file: &Path) -> Result<String, Failure> {
     let shown = file.display();
     let bytes = fs::read(file).with_context(|| format!("cannot read {shown}"));
-    let text = bytes.and_then(|bytes| text::read(bytes).with_context(|| shown.to_string()));
+    let text = bytes.and_then(|bytes| text::read(&bytes).with_context(|| shown.to_string()));
     text.map_err(|error| Failure::from(error).exiting(Exit::Usage))
 }
 
@@ -80,7 +80,7 @@ fn home() -> Option<PathBuf> {
 pub(crate) fn input() -> Result<String, Failure> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().read_to_end(&mut bytes).context("cannot read standard input")?;
-    text::read(bytes).map_err(|error| Failure::usage(error).within("standard input"))
+    text::read(&bytes).map_err(|error| Failure::usage(error).within("standard input"))
 }
 
 /// The bytes of a file, or of standard input for `-`.

@@ -51,7 +51,6 @@ pub mod staging;
 pub mod state;
 pub mod status;
 pub mod template;
-pub mod text;
 pub mod time;
 pub mod upgrade;
 pub mod value;

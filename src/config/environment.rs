@@ -3,7 +3,8 @@
 
 use std::{collections::BTreeSet, ffi::OsString, net::IpAddr, os::unix::ffi::OsStringExt as _};
 
-use kraken_engine::model::{nearest::nearest, text};
+use kraken_engine::model::nearest::nearest;
+use kraken_os::text;
 use toml::{Table, Value};
 
 use super::{Config, ConfigError, load::Overrides};
@@ -71,7 +72,7 @@ impl Environment {
                      modules.NAME.KEY=VALUE"
                 )),
                 Some((table, key)) => {
-                    let text = text::read(value.into_vec()).map_err(|error| {
+                    let text = text::read(&value.into_vec()).map_err(|error| {
                         let why = format!("column {}: {}", error.column, error.why);
                         ConfigError::Invalid { place: name.clone(), why: of_variable(&why) }
                     })?;

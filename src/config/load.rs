@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kraken_engine::model::text;
+use kraken_os::text;
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -99,7 +99,7 @@ fn read(file: &Path) -> Result<(String, String), ConfigError> {
     let bytes =
         fs::read(file).map_err(|source| ConfigError::Read { file: file.to_owned(), source })?;
     let shown = file.display().to_string();
-    match text::read(bytes) {
+    match text::read(&bytes) {
         Ok(text) => Ok((shown, text)),
         Err(error) => {
             let place = format!("{shown}:{}:{}", error.line, error.column);

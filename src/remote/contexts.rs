@@ -11,8 +11,8 @@ use std::{
 
 use anyhow::Context as _;
 use clap_complete::{ArgValueCompleter, CompletionCandidate};
-use kraken_engine::model::{id::Name, text};
-use kraken_os::atomic_file::Fresh;
+use kraken_engine::model::id::Name;
+use kraken_os::{atomic_file::Fresh, text};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -136,7 +136,7 @@ fn read(file: &Path) -> anyhow::Result<Option<String>> {
     if u64::try_from(read).is_ok_and(|read| read > FILE_BYTES_MAX) {
         anyhow::bail!("{} is over the limit of {FILE_BYTES_MAX} bytes", file.display());
     }
-    Ok(Some(text::read(bytes).with_context(|| file.display().to_string())?))
+    Ok(Some(text::read(&bytes).with_context(|| file.display().to_string())?))
 }
 
 /// Puts a text in the place of a file at once, so that nobody reads half of it.

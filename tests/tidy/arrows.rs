@@ -24,7 +24,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("identity", "engine"),
     ("types", "engine"),
     ("template", "engine jinja"),
-    ("manifest", "engine template types"),
+    ("manifest", "engine os template types"),
     ("tls", "engine os identity"),
     ("raft", "engine os tls"),
     ("outbound", "engine tls"),

@@ -11,7 +11,6 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use kraken_engine::model::{
     id::{ClusterId, Name, Uid},
     security::{Anchors, Class, Denial, Fingerprint, Mode},
-    text,
 };
 use kraken_identity::{
     fingerprint,
@@ -21,6 +20,7 @@ use kraken_identity::{
     token::JoinToken,
     verdict::{self, Distrust},
 };
+use kraken_os::text;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_bytes::ByteBuf;
 use tokio::{
@@ -126,7 +126,7 @@ impl TokenSource {
             Self::Given(token) => Ok(Some(token.clone())),
             Self::File(file) => {
                 let bytes = fs::read(file).map_err(|error| at(file, error))?;
-                let text = text::read(bytes).map_err(|error| at(file, error))?;
+                let text = text::read(&bytes).map_err(|error| at(file, error))?;
                 text.parse().map(Some).map_err(|error| at(file, error))
             }
         }

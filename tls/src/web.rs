@@ -38,7 +38,7 @@ pub struct Certificate {
 
 fn sections<T: PemObject>(file: &Path, what: &str) -> io::Result<Vec<T>> {
     let bytes = fs::read(file).map_err(|error| at(file, error))?;
-    let text = kraken_engine::model::text::read(bytes).unwrap_or_default();
+    let text = kraken_os::text::read(&bytes).unwrap_or_default();
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let found = found.ok().filter(|found| !found.is_empty());
     found.ok_or_else(|| at(file, format!("it contains no {what} in PEM format")))

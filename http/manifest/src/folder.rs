@@ -11,7 +11,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, text};
+use kraken_engine::model::command::PROPOSAL_BYTES_MAX;
+use kraken_os::text;
 use kraken_types::{
     blob::Blob,
     problem::{FAULTS_MAX, Fault},
@@ -113,7 +114,7 @@ pub(crate) fn is_manifest(path: &Path) -> bool {
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
-    text::read(fs::read(path).map_err(|it| unreadable(path, it))?)
+    text::read(&fs::read(path).map_err(|it| unreadable(path, it))?)
         .map_err(|it| unreadable(path, it))
 }
 

@@ -8,7 +8,7 @@ pub mod typed;
 pub(crate) mod yaml;
 pub(crate) mod yaml11;
 
-use kraken_engine::model::text;
+use kraken_os::text;
 use kraken_types::problem::Fault;
 use serde::{Deserialize, de::IgnoredAny};
 
@@ -43,7 +43,7 @@ impl Place {
 
 /// A body as text.
 pub fn text(body: &[u8]) -> Result<String, ReadError> {
-    text::read(body.to_vec()).map_err(|error| {
+    text::read(body).map_err(|error| {
         let place = Place { line: error.line as u64, column: error.column as u64 };
         ReadError::BadBody(vec![place.fault_here(error.why)])
     })

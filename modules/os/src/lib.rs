@@ -1,6 +1,7 @@
-//! Atomic file writes, private files, subprocesses and tar archives.
+//! Atomic file writes, private files, subprocesses, tar archives and text files.
 
 pub mod archive;
 pub mod atomic_file;
 pub mod private;
 pub mod process;
+pub mod text;

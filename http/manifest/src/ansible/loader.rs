@@ -7,7 +7,8 @@ use std::{
 };
 
 use granit_parser::{Event, Parser, Tag, options};
-use kraken_engine::model::{template::has_markup, text};
+use kraken_engine::model::template::has_markup;
+use kraken_os::text;
 use serde_json::Value as Json;
 
 use super::{
@@ -43,7 +44,7 @@ struct Open {
 pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let bytes =
         fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    text::read(bytes).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    text::read(&bytes).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 pub(super) fn is_encrypted(bytes: &[u8]) -> bool {

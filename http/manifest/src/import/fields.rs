@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kraken_engine::model::text;
-
-/// What Windows-1252 has from 0x80 to 0x9f. Its other bytes are those of Latin-1.
-const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+use encoding_rs::WINDOWS_1252;
+use kraken_os::text;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Field {
@@ -38,10 +36,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(b"PK\x03\x04") {
         return Err("this is a workbook or an archive; save the sheet as CSV".to_owned());
     }
-    let windows =
-        |byte: &u8| WINDOWS.chars().nth(byte.wrapping_sub(0x80).into()).unwrap_or((*byte).into());
-    let text = match text::read(bytes.to_vec()) {
-        Err(_) if !bytes.contains(&0) => bytes.iter().map(windows).collect(),
+    let text = match text::read(bytes) {
+        Err(_) if !bytes.contains(&0) => WINDOWS_1252.decode_without_bom_handling(bytes).0.into(),
         text => text.map_err(|error| error.to_string())?,
     };
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))

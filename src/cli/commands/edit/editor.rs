@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context as _;
 use kraken_actors::task;
-use kraken_engine::model::text;
+use kraken_os::text;
 use tempfile::NamedTempFile;
 use tokio::{
     process::Command,
@@ -113,7 +113,7 @@ impl Sheet {
         if u64::try_from(read).is_ok_and(|read| read > TEXT_BYTES_MAX) {
             return Err(Failure::usage(format!("the text is over {TEXT_BYTES_MAX} bytes")));
         }
-        Ok(text::read(bytes).context("the edited file is not valid text")?)
+        Ok(text::read(&bytes).context("the edited file is not valid text")?)
     }
 
     /// Keeps what was changed in it because of a failure, and says where.
