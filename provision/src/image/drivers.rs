@@ -9,8 +9,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Error, Result};
-use kraken_engine::model::glob::matches;
 use walkdir::WalkDir;
+use wildmatch::WildMatch;
 
 use super::{
     Cards,
@@ -55,7 +55,7 @@ const CARDS: &str = "kernel/drivers/net/ethernet";
 const PACKED: [(&str, &str); 3] = [("ko.xz", "xz"), ("ko.zst", "zstd"), ("ko.gz", "gzip")];
 
 /// One driver.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Driver {
     /// Its name.
     pub(crate) name: String,
@@ -64,7 +64,7 @@ pub(crate) struct Driver {
     /// The drivers that must be there before it.
     pub(crate) needs: Vec<String>,
     /// The devices that it drives, as patterns.
-    drives: Vec<String>,
+    drives: Vec<WildMatch>,
     /// The firmware files that it may load; empty in a machine.
     pub(super) firmware: Vec<String>,
 }
@@ -77,14 +77,15 @@ impl Driver {
 
     /// Whether it drives a device, by the device's `modalias`.
     pub(crate) fn drives(&self, device: &str) -> bool {
-        self.drives.iter().any(|pattern| matches(pattern.as_bytes(), device.as_bytes()))
+        self.drives.iter().any(|pattern| pattern.matches(device))
     }
 
     /// The list of drivers as an image has it: a line each, words between spaces.
     pub(super) fn table(drivers: &[Self]) -> String {
         let line = |driver: &Self| {
             let needs = driver.needs.join(",");
-            format!("{} {needs} {}\n", driver.name, driver.drives.join(" "))
+            let drives: Vec<String> = driver.drives.iter().map(WildMatch::pattern).collect();
+            format!("{} {needs} {}\n", driver.name, drives.join(" "))
         };
         drivers.iter().map(line).collect()
     }
@@ -99,7 +100,7 @@ impl Driver {
                 name,
                 from: PathBuf::new(),
                 needs: needs.collect(),
-                drives: words.collect(),
+                drives: words.map(|it| WildMatch::new(&it)).collect(),
                 firmware: Vec::new(),
             })
         };
@@ -124,7 +125,7 @@ impl Driver {
             } else if let Some(file) = said.strip_prefix("firmware=") {
                 driver.firmware.push(file.to_owned());
             } else if let Some(pattern) = said.strip_prefix("alias=") {
-                driver.drives.push(pattern.replace(' ', "?"));
+                driver.drives.push(WildMatch::new(&pattern.replace(' ', "?")));
             }
         }
         driver
@@ -174,7 +175,7 @@ pub(super) fn chosen(kernel: &Kernel, cards: Cards, more: &[String]) -> Result<V
         let Some(file) = files.get(&name).filter(|_| met.insert(name.clone())) else { continue };
         let mut driver = Driver::of(name, file.clone(), &read(file)?);
         if everywhere.contains(&driver.name) {
-            driver.drives = vec!["*".to_owned()];
+            driver.drives = vec![WildMatch::new("*")];
         }
         wanted.extend(driver.needs.iter().cloned());
         drivers.push(driver);
@@ -229,7 +230,41 @@ mod tests {
             ("a?c", "ac", false),
             ("", "", true),
         ] {
-            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
+            assert_eq!(drives(pattern, text), expected, "{pattern} {text}");
+        }
+    }
+
+    fn drives(pattern: &str, device: &str) -> bool {
+        Driver::read_table(&format!("name  {pattern}"))[0].drives(device)
+    }
+
+    mod properties {
+        use proptest::prelude::*;
+
+        fn reference(pattern: &[u8], text: &[u8]) -> bool {
+            match (pattern, text) {
+                ([b'*', rest @ ..], _) => (0..=text.len()).any(|at| reference(rest, &text[at..])),
+                ([one, rest @ ..], [other, after @ ..]) => {
+                    (*one == b'?' || one == other) && reference(rest, after)
+                }
+                _ => pattern.is_empty() && text.is_empty(),
+            }
+        }
+
+        proptest! {
+            #[test]
+            fn only_star_and_question_mark_are_special(
+                pattern in r"([aA*?]|[\[\]{},!\\/.-]){0,8}",
+                fillers in proptest::collection::vec("[aA/.*]{0,2}", 8),
+            ) {
+                // Texts made from the pattern match often, and otherwise miss narrowly.
+                let parts = pattern.split(['*', '?']).zip(&fillers);
+                let text: String = parts.flat_map(|(part, filler)| [part, filler]).collect();
+                for end in 0..=text.len() {
+                    let expected = reference(pattern.as_bytes(), &text.as_bytes()[..end]);
+                    prop_assert_eq!(super::drives(&pattern, &text[..end]), expected);
+                }
+            }
         }
     }
 }

@@ -3,11 +3,10 @@
 use std::net::Ipv4Addr;
 
 use kraken_client::Client;
-use kraken_engine::model::{
-    boot::DISCOVERY_KIND, glob::matches, id::Name, manifest::NODE_KIND, nodeset,
-};
+use kraken_engine::model::{boot::DISCOVERY_KIND, id::Name, manifest::NODE_KIND, nodeset};
 use kraken_provision::{image::object::IMAGE_KIND, net::pool::Subnet};
 use serde_json::{Value as Json, json};
+use wildmatch::WildMatch;
 
 use super::discoveries::{Discovered, Order};
 use crate::{
@@ -89,11 +88,9 @@ impl Args {
     /// The machines that are meant, if there is a name and a place in the order for each.
     fn chosen(&self, mut all: Vec<Discovered>, names: usize) -> Result<Vec<Discovered>, Failure> {
         let refuse = |words| Err(Failure::failed(words).hint("list them: kraken discoveries"));
-        let patterns: Vec<String> =
-            self.patterns.iter().map(|typed| typed.to_lowercase().replace(':', "-")).collect();
-        let means = |pattern: &String, found: &Discovered| {
-            matches(pattern.as_bytes(), found.name.as_bytes())
-        };
+        let glob = |typed: &String| WildMatch::new(&typed.to_lowercase().replace(':', "-"));
+        let patterns: Vec<WildMatch> = self.patterns.iter().map(glob).collect();
+        let means = |pattern: &WildMatch, found: &Discovered| pattern.matches(&found.name);
         if let Some(idle) =
             patterns.iter().find(|pattern| !all.iter().any(|found| means(pattern, found)))
         {

@@ -7,7 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kraken_engine::model::{glob, id::Name};
+use kraken_engine::model::id::Name;
+use wildmatch::WildMatch;
 
 use super::{
     Remark,
@@ -321,9 +322,8 @@ impl Inventory {
         let mut chosen: BTreeSet<String> =
             self.hosts.iter().filter(|_| starts_with_all).cloned().collect();
         for term in terms {
-            let fits = |name: &str| {
-                glob::matches(term.trim_start_matches(['!', '&']).as_bytes(), name.as_bytes())
-            };
+            let glob = WildMatch::new(term.trim_start_matches(['!', '&']));
+            let fits = |name: &str| glob.matches(name);
             let of_groups = self.members.iter().filter(|it| fits(it.0)).flat_map(|it| it.1);
             let named: BTreeSet<String> =
                 of_groups.chain(self.hosts.iter().filter(|it| fits(it))).cloned().collect();
