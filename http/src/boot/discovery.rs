@@ -101,7 +101,7 @@ impl Boot {
         };
         let mut values = vec![(SEEN, number(self.api.clock.wall()).into())];
         if let Some((ip, pool)) = ip.zip(pool) {
-            let mask = pool.subnet().mask();
+            let mask = pool.subnet().net.netmask();
             values.extend([
                 ("/ip/ip", ip.to_string().into()),
                 ("/ip/subnet", mask.to_string().into()),

@@ -2,26 +2,20 @@
 
 use std::{fmt, net::Ipv4Addr, str::FromStr};
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 /// An address and the size of its network, written `10.1.0.101/16`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subnet {
-    /// The address.
-    pub ip: Ipv4Addr,
-    bits: u8,
+    /// The address, with its prefix length.
+    pub net: Ipv4Net,
 }
 
 impl Subnet {
-    /// The mask of the network.
-    pub fn mask(self) -> Ipv4Addr {
-        (u32::MAX << (32 - self.bits)).into()
-    }
-
     /// Whether a machine of the network can have an address.
     pub fn holds(self, ip: Ipv4Addr) -> bool {
-        let (network, broadcast) = (self.ip & self.mask(), self.ip | !self.mask());
-        network < ip && ip < broadcast
+        self.net.network() < ip && ip < self.net.broadcast()
     }
 }
 
@@ -32,7 +26,7 @@ impl FromStr for Subnet {
         let read = || {
             let (ip, bits) = text.split_once('/')?;
             let bits = bits.trim().parse().ok().filter(|bits| (1..=30).contains(bits))?;
-            Some(Self { ip: ip.trim().parse().ok()?, bits })
+            Some(Self { net: Ipv4Net::new(ip.trim().parse().ok()?, bits).ok()? })
         };
         read()
             .ok_or_else(|| "write an address and the bits of its network, as 10.1.0.101/16".into())
@@ -55,13 +49,13 @@ impl Pool {
 
     /// Whether an address is one of it.
     pub fn contains(self, ip: Ipv4Addr) -> bool {
-        (self.first..=self.last.ip).contains(&ip)
+        (self.first..=self.last.net.addr()).contains(&ip)
     }
 
     /// All its addresses, from one that a number chooses: the same on every member, and soon a free
     /// one however many are taken.
     pub fn addresses(self, lot: u64) -> impl Iterator<Item = Ipv4Addr> {
-        let (first, last) = (u32::from(self.first), u32::from(self.last.ip));
+        let (first, last) = (u32::from(self.first), u32::from(self.last.net.addr()));
         let start = first + u32::try_from(lot % u64::from(last - first + 1)).unwrap_or_default();
         (start..=last).chain(first..start).map(Ipv4Addr::from)
     }
@@ -75,7 +69,7 @@ impl TryFrom<String> for Pool {
             let (first, last) = text.split_once('-')?;
             let (first, last): (Ipv4Addr, Subnet) =
                 (first.trim().parse().ok()?, last.parse().ok()?);
-            (first <= last.ip && last.holds(first) && last.holds(last.ip))
+            (first <= last.net.addr() && last.holds(first) && last.holds(last.net.addr()))
                 .then_some(Self { first, last })
         };
         read().ok_or_else(|| {
@@ -86,7 +80,7 @@ impl TryFrom<String> for Pool {
 
 impl fmt::Display for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}/{}", self.first, self.last.ip, self.last.bits)
+        write!(f, "{}-{}", self.first, self.last.net)
     }
 }
 
@@ -104,7 +98,7 @@ mod tests {
     fn a_pool_is_a_range_of_hosts_of_one_network() {
         let pool = Pool::try_from("10.1.0.254 - 10.1.1.0/16".to_owned()).unwrap();
         assert_eq!(pool.to_string(), "10.1.0.254-10.1.1.0/16");
-        assert_eq!(pool.subnet().mask(), Ipv4Addr::new(255, 255, 0, 0));
+        assert_eq!(pool.subnet().net.netmask(), Ipv4Addr::new(255, 255, 0, 0));
         let all: Vec<String> = pool.addresses(4).map(|ip| ip.to_string()).collect();
         assert_eq!(all, ["10.1.0.255", "10.1.1.0", "10.1.0.254"]);
         for wrong in [

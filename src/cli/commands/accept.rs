@@ -120,13 +120,13 @@ impl Args {
         })?;
         let mut card = json!({ "eth": { "mac": machine.name.replace('-', ":") } });
         if let Some(first) = self.ip {
-            let ip = Ipv4Addr::from(u32::from(first.ip).saturating_add(place));
+            let ip = Ipv4Addr::from(u32::from(first.net.addr()).saturating_add(place));
             if !first.holds(ip) {
                 return Err(Failure::usage(format!(
                     "--ip: no machine of that network can have {ip}"
                 )));
             }
-            card["ip"] = json!({ "ip": ip, "subnet": first.mask() });
+            card["ip"] = json!({ "ip": ip, "subnet": first.net.netmask() });
         } else if !machine.ip.is_null() {
             card["ip"] = machine.ip.clone();
         }

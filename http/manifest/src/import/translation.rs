@@ -5,6 +5,7 @@ use std::{
     net::Ipv4Addr,
 };
 
+use ipnet::Ipv4Net;
 use kraken_engine::model::{
     id::Name,
     manifest::{NODE_KIND, Type},
@@ -122,6 +123,6 @@ impl<'a> Translation<'a> {
 
 /// The mask for a prefix length.
 fn mask(bits: &str) -> Option<String> {
-    let zeros = 32_u32.checked_sub(bits.trim_start_matches('/').parse().ok()?)?;
-    Some(Ipv4Addr::from(u32::MAX.checked_shl(zeros)?).to_string())
+    let bits = bits.trim_start_matches('/').parse().ok().filter(|it| *it > 0)?;
+    Some(Ipv4Net::new(Ipv4Addr::UNSPECIFIED, bits).ok()?.netmask().to_string())
 }

@@ -1,8 +1,7 @@
 //! Reads one line of an `authorized_keys` file: options, the key's type, the key and a comment.
 
-use std::net::IpAddr;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use ipnet::IpNet;
 
 /// The options of OpenSSH 10 that `no-` can precede, and the other flags.
 const SWITCHES: &str = "agent-forwarding port-forwarding pty touch-required user-rc \
@@ -80,12 +79,9 @@ fn is_invalid_network(pattern: &str) -> bool {
     let Some((address, length)) = pattern.trim_start_matches('!').split_once('/') else {
         return false;
     };
-    let (width, zeros) = match address.parse() {
-        Ok(IpAddr::V4(it)) => (32, it.to_bits().trailing_zeros()),
-        Ok(IpAddr::V6(it)) => (128, it.to_bits().trailing_zeros()),
-        Err(_) => return false,
-    };
-    length.parse().is_ok_and(|length: u32| !(width - zeros..=width).contains(&length))
+    let (Ok(address), Ok(length)) = (address.parse(), length.parse::<u32>()) else { return false };
+    let network = u8::try_from(length).ok().and_then(|it| IpNet::new(address, it).ok());
+    network.is_none_or(|it| it.network() != address)
 }
 
 /// Both are in lower case.
@@ -155,6 +151,8 @@ mod tests {
             ("from=a", false),
             (r#"from="10.0.0.0/8,!::/0",expiry-time="20300101Z""#, true),
             (r#"from="10.0.0.1/8""#, false),
+            (r#"from="10.0.0.0/33""#, false),
+            (r#"from="::/300""#, false),
             (r#"expiry-time="2030-01-01""#, false),
             (r#"from="a",from="b""#, false),
             ("pty, restrict", false),
