@@ -3,6 +3,7 @@
 
 use std::str::FromStr;
 
+use percent_encoding::percent_decode_str;
 use warp::http::{Uri, uri::PathAndQuery};
 
 use crate::problem::Problem;
@@ -15,8 +16,11 @@ impl FromStr for Named {
     type Err = NoText;
 
     fn from_str(segment: &str) -> Result<Self, NoText> {
-        let bytes = escapes(segment).ok_or(NoText)?.into_iter().map(|(byte, _)| byte);
-        String::from_utf8(bytes.collect()).map(Self).map_err(|_| NoText)
+        let is_hex = |digits: &[u8; 2]| digits.iter().all(u8::is_ascii_hexdigit);
+        let mut escapes = segment.split('%').skip(1);
+        let is_valid = escapes.all(|it| it.as_bytes().first_chunk().is_some_and(is_hex));
+        let text = percent_decode_str(segment).decode_utf8().ok().filter(|_| is_valid);
+        text.map(|it| Self(it.into())).ok_or(NoText)
     }
 }
 
@@ -27,7 +31,8 @@ pub(crate) struct NoText;
 /// Takes away escapes that are not needed, so that the same path is always written alike. What
 /// cannot be read is refused: it would be taken for something else.
 pub(crate) fn tidy(uri: &mut Uri) -> Result<(), Problem> {
-    if uri.query().is_some_and(|query| !is_text(query)) {
+    // In a query, a `%` that begins no escape stands for itself.
+    if uri.query().is_some_and(|query| percent_decode_str(query).decode_utf8().is_err()) {
         return Err(Problem::query("query", "it is not UTF-8; an ü is written %C3%BC"));
     }
     if !uri.path().contains('%') {
@@ -46,54 +51,21 @@ pub(crate) fn tidy(uri: &mut Uri) -> Result<(), Problem> {
 /// Longest path that is said back, in characters.
 pub(crate) const PATH_SHOWN_MAX: usize = 256;
 
-/// Whether the escapes of a query stand for text. A `%` that is none stands for itself there.
-fn is_text(query: &str) -> bool {
-    let mut bytes = Vec::with_capacity(query.len());
-    let mut rest = query.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let escaped = escape(rest);
-        bytes.push(escaped.unwrap_or(*first));
-        rest = if escaped.is_some() { rest.get(3..).unwrap_or_default() } else { after };
-    }
-    std::str::from_utf8(&bytes).is_ok()
-}
-
 /// A path with escapes only where they are needed, RFC 3986, 6.2.2.
-fn plain(path: &str) -> Option<String> {
-    let mut plain = Vec::with_capacity(path.len());
-    for (byte, is_escaped) in escapes(path)? {
-        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        if is_escaped && !is_unreserved {
-            plain.extend(format!("%{byte:02X}").bytes());
-        } else {
-            plain.push(byte);
+fn plain(mut path: &str) -> Option<String> {
+    let mut plain = String::with_capacity(path.len());
+    while let Some(at) = path.find('%') {
+        let escape = path.get(at..at + 3)?;
+        plain += &path[..at];
+        match percent_decode_str(escape).next()? {
+            byte if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => {
+                plain.push(byte.into());
+            }
+            _ => plain += &escape.to_uppercase(),
         }
+        path = &path[at + 3..];
     }
-    String::from_utf8(plain).ok()
-}
-
-/// The bytes that a text stands for, each with whether it was escaped; nothing where an escape is
-/// none.
-fn escapes(text: &str) -> Option<Vec<(u8, bool)>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        if *first == b'%' {
-            bytes.push((escape(rest)?, true));
-            rest = rest.get(3..)?;
-        } else {
-            bytes.push((*first, false));
-            rest = after;
-        }
-    }
-    Some(bytes)
-}
-
-/// The byte that a text begins with, where that is escaped.
-fn escape(text: &[u8]) -> Option<u8> {
-    let [b'%', high, low, ..] = text else { return None };
-    let digit = |digit: &u8| char::from(*digit).to_digit(16);
-    u8::try_from(digit(high)? * 16 + digit(low)?).ok()
+    Some(plain + path)
 }
 
 #[cfg(test)]

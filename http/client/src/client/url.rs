@@ -1,5 +1,7 @@
 //! Where a server is, and how a path to it is written.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::{Error, error::Broken};
 
 /// The longest URL that hyper sends or accepts, in bytes.
@@ -62,20 +64,12 @@ pub fn with_tls(url: &str) -> String {
     url.strip_prefix("http://").map_or_else(|| url.to_owned(), |rest| format!("https://{rest}"))
 }
 
-const HEX: [&str; 16] =
-    ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "A", "B", "C", "D", "E", "F"];
+/// All but the unreserved characters of RFC 3986, 2.3.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Writes a text so that it may stand in a path or a query.
 pub fn encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.extend(["%", HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 0xF)]]);
-        }
-    }
-    encoded
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// Writes a query of what is given.
