@@ -12,8 +12,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use kraken_engine::model::object::Object;
 use kraken_provision::net::dhcp::{
-    message::MessageType,
-    reply::{Answer, Server},
+    MessageType,
+    reply::{Answer, Server, encode},
     request::{Client, Request},
 };
 
@@ -92,7 +92,7 @@ impl Service {
             self.publish(boot, node, &request, &answer).await;
         }
         let Ok(Answer::Reply(message, to)) = answer else { return None };
-        Some((message.to_bytes(), to))
+        Some((encode(&message)?, to))
     }
 
     /// Refuses to give the address of a member to another machine.
@@ -130,7 +130,7 @@ impl Service {
             ),
             Ok(Answer::Reply(message, _)) => {
                 let is_given =
-                    request.kind == MessageType::Request && !message.yiaddr.is_unspecified();
+                    request.kind == MessageType::Request && !message.yiaddr().is_unspecified();
                 if is_given && request.client != Client::Other {
                     boot.reached(node.uid, "ADDRESS", None).await;
                 }

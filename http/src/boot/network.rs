@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kraken_provision::net::{dhcp::message::SERVER_PORT, tftp};
+use kraken_provision::net::{dhcp::SERVER_PORT, tftp};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 

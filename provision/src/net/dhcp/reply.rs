@@ -12,16 +12,21 @@
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
+use dhcproto::{
+    Encodable as _,
+    v4::{
+        CLIENT_PORT, DhcpOption, MIN_PACKET_SIZE, Message, MessageType, Opcode, OptionCode,
+        SERVER_PORT, UnknownOption,
+    },
+};
+
 use super::{
     Lease,
-    message::{CLIENT_PORT, Message, MessageType, SERVER_PORT, option},
-    request::{BY_HTTP, BY_TFTP, Client, Request},
+    request::{BY_HTTP, BY_TFTP, Client, IPXE, Request},
 };
 
 /// How long a system keeps its address without asking again, in seconds: a day.
 const LEASE_SECONDS: u32 = 86_400;
-/// The flag that has a relay agent broadcast a reply (RFC 2131, 4.3.2).
-const BROADCAST: u16 = 0x8000;
 /// Of iPXE's own options: that no proxy is to be waited for.
 const NO_PROXY: [u8; 3] = [176, 1, 1];
 /// Of the options of PXE (2.1, table 2-1): the file that is named is to be loaded, without a menu.
@@ -61,12 +66,15 @@ impl Server {
             }
             (MessageType::Request, None) => {
                 let mut message = self.message(request, MessageType::Nak);
-                message.flags |= request.relay.map_or(0, |_| BROADCAST);
+                if request.relay.is_some() {
+                    // This has the relay agent broadcast it (RFC 2131, 4.3.2).
+                    message.set_flags(request.flags.set_broadcast());
+                }
                 Answer::Reply(message, destination(request, None))
             }
             (MessageType::Inform, _) => {
                 let mut message = self.message(request, MessageType::Ack);
-                message.set(option::SUBNET_MASK, &lease.mask.octets());
+                message.opts_mut().insert(DhcpOption::SubnetMask(lease.mask));
                 self.name_file(request, &mut message);
                 Answer::Reply(message, destination(request, request.has))
             }
@@ -90,12 +98,12 @@ impl Server {
         };
         let mut message = self.message(request, kind);
         self.name_file(request, &mut message);
-        message.set(option::CLASS, class);
+        message.opts_mut().insert(DhcpOption::ClassIdentifier(class.into()));
         if class == BY_TFTP {
-            message.set(option::VENDOR, &NO_MENU);
+            message.opts_mut().insert(DhcpOption::VendorExtensions(NO_MENU.into()));
         }
         if let Some(machine) = &request.machine {
-            message.set(option::MACHINE, machine);
+            message.opts_mut().insert(DhcpOption::ClientMachineIdentifier(machine.clone()));
         }
         Answer::Reply(message, to)
     }
@@ -103,14 +111,14 @@ impl Server {
     /// The address of Cfg, and what is loaded with it.
     fn give(&self, request: &Request, lease: Lease, kind: MessageType) -> Answer {
         let mut message = self.message(request, kind);
-        message.yiaddr = lease.ip;
-        message.set(option::SUBNET_MASK, &lease.mask.octets());
+        message.set_yiaddr(lease.ip);
+        message.opts_mut().insert(DhcpOption::SubnetMask(lease.mask));
         if let Some(gateway) = lease.gateway.or(request.relay) {
-            message.set(option::ROUTER, &gateway.octets());
+            message.opts_mut().insert(DhcpOption::Router(vec![gateway]));
         }
-        message.set(option::LEASE_TIME, &LEASE_SECONDS.to_be_bytes());
+        message.opts_mut().insert(DhcpOption::AddressLeaseTime(LEASE_SECONDS));
         if request.client == Client::Ipxe {
-            message.set(option::IPXE, &NO_PROXY);
+            message.opts_mut().insert(verbatim(IPXE, &NO_PROXY));
         }
         self.name_file(request, &mut message);
         // Who has an address hears what is sent there; who has none hears what all do.
@@ -118,24 +126,16 @@ impl Server {
     }
 
     fn message(&self, request: &Request, kind: MessageType) -> Message {
-        Message {
-            is_reply: true,
-            xid: request.number,
-            flags: request.flags,
-            ciaddr: Ipv4Addr::UNSPECIFIED,
-            yiaddr: Ipv4Addr::UNSPECIFIED,
-            siaddr: Ipv4Addr::UNSPECIFIED,
-            giaddr: request.relay.unwrap_or(Ipv4Addr::UNSPECIFIED),
-            chaddr: request.mac,
-            file: Vec::new(),
-            options: [
-                (option::MESSAGE_TYPE, vec![kind as u8]),
-                (option::SERVER, self.ip.octets().to_vec()),
-            ]
-            .into_iter()
-            .chain(request.echoed.clone())
-            .collect(),
-        }
+        let none = Ipv4Addr::UNSPECIFIED;
+        let relay = request.relay.unwrap_or(none);
+        let mut message =
+            Message::new_with_id(request.number, none, none, none, relay, &request.mac.0);
+        // Collected with their codes, by which the library puts the relay agent's option last.
+        let echoed = request.echoed.iter().map(|(code, data)| (*code, verbatim(*code, data)));
+        message.set_opcode(Opcode::BootReply).set_flags(request.flags).set_opts(echoed.collect());
+        message.opts_mut().insert(DhcpOption::MessageType(kind));
+        message.opts_mut().insert(DhcpOption::ServerIdentifier(self.ip));
+        message
     }
 
     /// Names the file that the client loads, and the server that has it.
@@ -146,12 +146,23 @@ impl Server {
             Client::Ipxe => format!("http://{http}/boot/{}", request.mac),
             Client::Card(loader) => loader.to_owned(),
             Client::Url(loader) => {
-                message.set(option::CLASS, BY_HTTP);
+                message.opts_mut().insert(DhcpOption::ClassIdentifier(BY_HTTP.into()));
                 format!("http://{http}/boot/loader/{loader}")
             }
         };
-        (message.siaddr, message.file) = (*ip, file.into_bytes());
+        message.set_siaddr(*ip).set_fname_str(file);
     }
+}
+
+fn verbatim(code: OptionCode, data: &[u8]) -> DhcpOption {
+    DhcpOption::Unknown(UnknownOption::new(code, data.to_vec()))
+}
+
+/// The packet of a reply, padded to the size that old relays and cards need (RFC 1542, 2.1).
+pub fn encode(message: &Message) -> Option<Vec<u8>> {
+    let mut packet = message.to_vec().ok()?;
+    packet.resize(packet.len().max(MIN_PACKET_SIZE), 0);
+    Some(packet)
 }
 
 /// Where a reply goes: to the relay agent, to the client's address, or to all.

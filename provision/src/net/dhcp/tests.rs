@@ -1,18 +1,16 @@
 //! What is answered to what real clients have sent. `clients.txt` has their packets, as captured:
 //! the name of each, then its bytes without the names of server and file, which are empty.
-//! Answers are read by the crate dhcproto, which has nothing in common with what wrote them.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use dhcproto::{
     Decodable as _, Encodable as _,
-    v4::{self, DhcpOption, MIN_PACKET_SIZE, Message, OptionCode},
+    v4::{self, DhcpOption, MIN_PACKET_SIZE, Message, MessageType, OptionCode, borrowed},
 };
 
 use super::{
     Lease,
-    message::{self, MessageType},
-    reply::{Answer, Server},
+    reply::{Answer, Server, encode},
     request::{Client, Request},
 };
 use crate::net::loaders;
@@ -21,6 +19,7 @@ const CLIENTS: &str = include_str!("clients.txt");
 /// The bytes before the empty names, and how many those are.
 const HEAD_BYTES: usize = 44;
 const NAMES_BYTES: usize = 64 + 128;
+const OPTIONS_AT: usize = 240;
 /// The card of all clients.
 const MAC: &str = "52:54:00:4b:00:01";
 const US: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 1, 0, 1), 3145);
@@ -38,10 +37,28 @@ fn packet(client: &str) -> Vec<u8> {
     bytes
 }
 
+/// A packet with one option replaced, or added as the first.
+fn with_option(packet: &[u8], code: u8, data: &[u8]) -> Vec<u8> {
+    let message = borrowed::Message::new(packet).unwrap();
+    let others: Vec<_> = message.opts().filter(|it| it.code() != code.into()).collect();
+    let parts = data.chunks(255).chain(data.is_empty().then_some(data)).map(|it| (code, it));
+    let mut changed = packet[..OPTIONS_AT].to_vec();
+    for (code, data) in parts.chain(others.iter().map(|it| (it.code().into(), it.data()))) {
+        changed.extend([code, data.len().try_into().unwrap()].iter().chain(data));
+    }
+    changed
+}
+
+/// The bytes of an option in a packet.
+fn option(packet: &[u8], code: u8) -> Option<Vec<u8>> {
+    let mut options = borrowed::Message::new(packet).unwrap().opts();
+    options.find(|it| it.code() == code.into()).map(|it| it.data().to_vec())
+}
+
 /// An answer in one line.
 fn shown(answer: &Answer) -> String {
     let Answer::Reply(message, to) = answer else { return format!("{answer:?}") };
-    let message = Message::from_bytes(&message.to_bytes()).unwrap();
+    let message = Message::from_bytes(&encode(message).unwrap()).unwrap();
     let options = message.opts();
     let kind = format!("{:?}", options.msg_type().unwrap()).to_uppercase();
     let file = message.fname_str().map(|file| file.unwrap().strip_suffix('\0').unwrap());
@@ -89,7 +106,8 @@ fn an_offer_has_the_lease_and_answers_its_request() {
     let lease = Lease { gateway: Some(gateway), ..LEASE };
     let answer = server().serve(&Request::read(&asked).unwrap(), lease);
     let Answer::Reply(offer, _) = answer else { panic!("{answer:?}") };
-    let [asked, offer] = [asked, offer.to_bytes()].map(|it| Message::from_bytes(&it).unwrap());
+    let [asked, offer] =
+        [asked, encode(&offer).unwrap()].map(|it| Message::from_bytes(&it).unwrap());
     let of_client = |it: &Message| (it.xid(), it.flags(), it.chaddr().to_vec());
     assert_eq!(of_client(&offer), of_client(&asked));
     assert_eq!((offer.opcode(), offer.siaddr()), (v4::Opcode::BootReply, *US.ip()));
@@ -106,13 +124,11 @@ fn an_offer_has_the_lease_and_answers_its_request() {
 #[test]
 fn an_option_of_any_length_is_said_again_whole() {
     for length in [0, 1, 255, 256, 600] {
-        let mut asked = message::Message::read(&packet("UEFI by PXE")).unwrap();
-        asked.set(message::option::MACHINE, &vec![7; length]);
-        let answer = server().stand_by(&Request::read(&asked.to_bytes()).unwrap(), None);
+        let asked = with_option(&packet("UEFI by PXE"), 97, &vec![7; length]);
+        let answer = server().stand_by(&Request::read(&asked).unwrap(), None);
         let Answer::Reply(offer, _) = answer else { panic!("{answer:?}") };
-        let offer = Message::from_bytes(&offer.to_bytes()).unwrap();
-        let machine = offer.opts().get(OptionCode::ClientMachineIdentifier);
-        assert_eq!(machine, Some(&DhcpOption::ClientMachineIdentifier(vec![7; length])));
+        // An empty one identifies nothing, and is left out.
+        assert_eq!(option(&encode(&offer).unwrap(), 97), (length > 0).then(|| vec![7; length]));
     }
 }
 
@@ -187,21 +203,34 @@ fn what_is_no_request_of_ethernet_is_passed_over() {
 
 #[test]
 fn an_ipxe_that_cannot_boot_linux_gets_our_loader() {
-    let mut asked = message::Message::read(&packet("iPXE of a BIOS")).unwrap();
-    asked.set(message::option::IPXE, &[19, 1, 1]);
-    assert_eq!(Request::read(&asked.to_bytes()).unwrap().client, Client::Card(loaders::BIOS));
+    let asked = with_option(&packet("iPXE of a BIOS"), 175, &[19, 1, 1]);
+    assert_eq!(Request::read(&asked).unwrap().client, Client::Card(loaders::BIOS));
 }
 
 #[test]
 fn a_relay_agent_gets_the_reply_with_its_option_last() {
-    let mut asked = message::Message::read(&packet("iPXE of a BIOS")).unwrap();
-    asked.giaddr = Ipv4Addr::new(10, 1, 0, 254);
-    asked.set(82, &[1, 1, 9]);
-    asked.set(61, b"id");
-    let answer = server().serve(&Request::read(&asked.to_bytes()).unwrap(), LEASE);
+    let information = [2, 1, 8, 1, 1, 9];
+    let mut asked =
+        with_option(&with_option(&packet("iPXE of a BIOS"), 82, &information), 61, b"id");
+    asked[24..28].copy_from_slice(&[10, 1, 0, 254]);
+    let answer = server().serve(&Request::read(&asked).unwrap(), LEASE);
     let Answer::Reply(offer, to) = answer else { panic!("{answer:?}") };
-    assert_eq!((to, offer.get(61)), (SocketAddrV4::new(asked.giaddr, 67), asked.get(61)));
-    assert!(offer.to_bytes().windows(6).any(|it| it == [82, 3, 1, 1, 9, 255]));
+    let offer = encode(&offer).unwrap();
+    assert_eq!((to.to_string(), option(&offer, 61)), ("10.1.0.254:67".into(), Some(b"id".into())));
+    assert!(offer.windows(9).any(|it| it == [82, 6, 2, 1, 8, 1, 1, 9, 255]));
+    assert_eq!(offer.windows(6).filter(|it| *it == information).count(), 1);
+}
+
+#[test]
+fn a_malformed_option_does_not_hide_those_after_it() {
+    let asked = packet("UEFI by PXE");
+    for code in (1..255).filter(|it| *it != 53) {
+        for length in [0, 1, 2, 3, 5, 255] {
+            let request = Request::read(&with_option(&asked, code, &vec![0xFF; length])).unwrap();
+            assert_eq!(request.kind, MessageType::Discover, "{code} {length}");
+            assert!(shown(&server().serve(&request, LEASE)).starts_with("OFFER 10.1.0.7"));
+        }
+    }
 }
 
 mod properties {
@@ -225,11 +254,12 @@ mod properties {
             if let Some(request) = Request::read(&packet) {
                 for answer in [server().serve(&request, LEASE), server().stand_by(&request, None)] {
                     if let Answer::Reply(message, _) = answer {
-                        let ours = message.to_bytes();
-                        let mut theirs = Message::from_bytes(&ours).unwrap().to_vec().unwrap();
-                        theirs.resize(theirs.len().max(MIN_PACKET_SIZE), 0);
-                        prop_assert_eq!(&ours, &theirs);
-                        prop_assert_eq!(message::Message::read(&ours), Some(message));
+                        let ours = encode(&message).unwrap();
+                        let mut again = Message::from_bytes(&ours).unwrap().to_vec().unwrap();
+                        again.resize(again.len().max(MIN_PACKET_SIZE), 0);
+                        prop_assert_eq!(&ours, &again);
+                        prop_assert_eq!(&ours[4..8], &packet[4..8]);
+                        prop_assert_eq!(&ours[28..34], &packet[28..34]);
                     }
                 }
             }
