@@ -9,6 +9,7 @@ use hyper::{
     header::{LOCATION, USER_AGENT},
 };
 use tokio::time::timeout;
+use url::Url;
 
 use crate::{BoxError, Client, Options, root_cause};
 
@@ -26,17 +27,8 @@ pub async fn download(url: String, file: File) -> Result<(), String> {
 }
 
 /// Where a `Location` leads: RFC 3986, 5.2.
-fn resolve(from: &Uri, to: &str) -> String {
-    let (scheme, host) =
-        (from.scheme_str().unwrap_or_default(), from.authority().map_or("", |it| it.as_str()));
-    match to {
-        _ if to.starts_with("http://") || to.starts_with("https://") => to.to_owned(),
-        _ if to.starts_with("//") => format!("{scheme}:{to}"),
-        _ if to.starts_with('/') => format!("{scheme}://{host}{to}"),
-        _ => {
-            format!("{scheme}://{host}{}/{to}", from.path().rsplit_once('/').unwrap_or_default().0)
-        }
-    }
+fn resolve(from: &Uri, to: &str) -> Result<Uri, BoxError> {
+    Ok(Url::parse(&from.to_string())?.join(to)?.as_str().parse()?)
 }
 
 async fn follow(url: &str, mut file: File) -> Result<(), BoxError> {
@@ -46,7 +38,7 @@ async fn follow(url: &str, mut file: File) -> Result<(), BoxError> {
         let request = Request::get(&uri).header(USER_AGENT, "kraken").body(Bytes::new())?;
         let (head, body) = timeout(SILENT_MAX, client.send(request)).await??.into_parts();
         if let Some(to) = head.headers.get(LOCATION).filter(|_| head.status.is_redirection()) {
-            uri = resolve(&uri, to.to_str()?).parse()?;
+            uri = resolve(&uri, to.to_str()?)?;
             continue;
         }
         if !head.status.is_success() {
@@ -70,11 +62,14 @@ mod tests {
         let from = Uri::from_static("https://a/b/c?d");
         for (to, expected) in [
             ("http://x/y", "http://x/y"),
+            ("https://xn--kln-sna.example/y", "https://xn--kln-sna.example/y"),
             ("//x/y", "https://x/y"),
             ("/y", "https://a/y"),
             ("y", "https://a/b/y"),
+            ("../y", "https://a/y"),
+            ("?y=%2f+%3D", "https://a/b/c?y=%2f+%3D"),
         ] {
-            assert_eq!(resolve(&from, to), expected);
+            assert_eq!(resolve(&from, to).unwrap().to_string(), expected);
         }
     }
 }

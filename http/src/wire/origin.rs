@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
+use url::Url;
 use warp::http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{
@@ -76,21 +77,12 @@ impl FromStr for Origin {
 
     fn from_str(text: &str) -> Result<Self, NoOrigin> {
         let wrong = || NoOrigin(text.chars().take(256).collect());
-        let (scheme, rest) = text.split_once("://").ok_or_else(wrong)?;
-        let usual = match scheme {
-            "http" => "80",
-            "https" => "443",
-            _ => return Err(wrong()),
-        };
-        let (host, port) = match rest.rsplit_once(':') {
-            // The last colon of an address in brackets may be part of it.
-            Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
-            _ => (rest, None),
-        };
-        let is_plain =
-            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-._[]:".contains(c);
-        let is_port = |port: &str| port != usual && port.parse::<u16>().is_ok_and(|p| p > 0);
-        let fits = !host.is_empty() && host.chars().all(is_plain) && port.is_none_or(is_port);
+        let url = Url::parse(text).map_err(|_| wrong())?;
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._[]:/".contains(c);
+        let fits = matches!(url.scheme(), "http" | "https")
+            && url.origin().ascii_serialization() == text
+            && url.port() != Some(0)
+            && text.chars().all(is_plain);
         if fits { Ok(Self(text.to_owned())) } else { Err(wrong()) }
     }
 }
@@ -121,6 +113,7 @@ mod tests {
             "https://10.0.0.1:444",
             "http://[::1]:3000",
             "http://[::1]",
+            "https://xn--kln-sna.example",
         ] {
             assert_eq!(text.parse::<Origin>().map(String::from).as_deref(), Ok(text));
         }
