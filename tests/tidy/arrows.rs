@@ -31,7 +31,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("actors", "engine os template identity tls"),
     ("client", "engine identity tls types outbound"),
     ("provision", "engine os identity types client"),
-    ("modules", "engine os template module outbound actors needs"),
+    ("modules", "engine os template manifest module outbound actors needs"),
     ("http", "engine os template identity tls actors types manifest outbound client provision"),
     ("testkit", "engine figure sim identity tls template actors http needs"),
     ("contract", "engine actors http modules kraken"),

@@ -12,7 +12,11 @@ use kraken_os::text;
 use kraken_types::problem::Fault;
 use serde::{Deserialize, de::IgnoredAny};
 
-use self::tree::{Node, Tree};
+use self::{
+    foreign::Words,
+    tree::{Node, Tree},
+    yaml::Dialect,
+};
 use crate::error::ReadError;
 
 /// A place in a body, line and column from 1.
@@ -65,6 +69,15 @@ pub fn one(body: &[u8]) -> Result<Tree, ReadError> {
         (None, _) => Err(ReadError::body("the body is empty")),
         (Some(_), false) => Err(ReadError::body("the body is more than one document")),
     }
+}
+
+/// Reads at most one document, in which every scalar but null is the string that was typed.
+pub fn strings(text: &str, expanded_bytes_max: usize) -> Option<serde_json::Value> {
+    let text = text.trim_start_matches('\u{feff}');
+    let trees = yaml::read_as(text, Dialect::Limited(expanded_bytes_max)).ok()?;
+    let mut documents = trees.iter().filter(|it| !it.is_null());
+    let first = documents.next().map_or_default(|it| it.to_json(Words::AllStrings));
+    documents.next().is_none().then_some(first)
 }
 
 /// Reads a body that is JSON as data. As everywhere, no key of a mapping may stand there twice.

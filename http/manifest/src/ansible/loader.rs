@@ -1,13 +1,11 @@
 //! Reads Ansible's YAML files. Unlike a manifest, they may repeat a key and have Ansible's tags.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
 
-use granit_parser::{Event, Parser, Tag, options};
-use kraken_engine::model::template::has_markup;
 use kraken_os::text;
 use serde_json::Value as Json;
 
@@ -17,8 +15,8 @@ use super::{
     yaml::{Kind, Yaml},
 };
 use crate::parse::{
-    syntax,
-    yaml::{DEPTH_MAX, NODES_MAX},
+    tree::{Node, Tree},
+    yaml::{Dialect, read_as},
     yaml11,
 };
 
@@ -29,16 +27,6 @@ pub(super) struct Loader {
     pub(super) out: Imported,
     /// The files that are encrypted as a whole.
     pub(super) encrypted: BTreeSet<PathBuf>,
-}
-
-/// A list or a map that has begun. The keys and values of a map alternate.
-struct Open {
-    items: Vec<Yaml>,
-    line: u64,
-    anchor: usize,
-    /// How many values the file had before it.
-    before: usize,
-    is_unsafe: bool,
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, String> {
@@ -87,25 +75,28 @@ fn plain(typed: &str) -> Result<Kind, String> {
     })
 }
 
-/// A map from its keys and values. Merged keys come first, and a later value replaces an earlier.
-fn to_map(items: Vec<Yaml>) -> Yaml {
-    let (merges, own): (Vec<_>, Vec<_>) =
-        items.as_chunks::<2>().0.iter().partition(|it| it[0].as_str() == Some("<<"));
-    let mut map = Yaml::from(Kind::Map(Vec::new()));
-    for source in merges.iter().flat_map(|it| it[1].listed().iter().rev()) {
-        let Kind::Map(all) = &source.kind else { continue };
-        for (key, value) in all {
-            map.set(key.clone(), value.clone());
-        }
-    }
-    for it in own {
-        map.set(it[0].clone(), it[1].clone());
-    }
-    map
+fn scalar(text: &str, is_typed: bool, line: u64) -> Result<Yaml, (u64, String)> {
+    let kind =
+        if is_typed { plain(text).map_err(|why| (line, why))? } else { Kind::Text(text.into()) };
+    Ok(Yaml { kind, line, comment: None })
 }
 
-fn tag_name(tag: Option<&Tag>) -> String {
-    tag.map_or_default(|it| it.original().clone())
+/// Of the values of a repeated key, the last wins.
+fn convert(tree: &Tree) -> Result<Yaml, (u64, String)> {
+    let line = tree.place.line;
+    let value = match &tree.node {
+        Node::Empty | Node::Null => Yaml::default(),
+        Node::Scalar(it) => scalar(it.as_typed(), it.typed.is_some(), line)?,
+        Node::List(items) => items.iter().map(convert).collect::<Result<_, _>>()?,
+        Node::Map(entries) => {
+            let mut map = Yaml::from(Kind::Map(Vec::new()));
+            for (key, value) in entries {
+                map.set(scalar(&key.text, key.is_typed, key.place.line)?, convert(value)?);
+            }
+            map
+        }
+    };
+    Ok(Yaml { line, ..value })
 }
 
 impl Loader {
@@ -144,67 +135,15 @@ impl Loader {
     }
 
     fn parse(&mut self, file: &Path, text: &str) -> Result<Yaml, (u64, String)> {
-        let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::<usize, (Yaml, usize)>::new());
-        let (mut document, mut count) = (None, 0);
-        for next in Parser::new_from_str_with_options(text, options! { emit_comments: false }) {
-            let (event, span) =
-                next.map_err(|it| (it.marker().line() as u64, syntax::cause(it.kind())))?;
-            let (line, is_unsafe) =
-                (span.start.line() as u64, open.last().is_some_and(|it| it.is_unsafe));
-            let (value, anchor, before) = match event {
-                Event::Scalar { value: typed, style, anchor_id: anchor, tag, .. } => {
-                    let typed = if span.is_empty() && style.is_plain() { "" } else { &*typed };
-                    let kind = match &*tag_name(tag.as_deref()) {
-                        "!vault" => {
-                            let key = open.iter().rev().find_map(|it| it.items.last()?.as_str());
-                            Kind::Text(self.secret(key.unwrap_or("vault"), file, line))
-                        }
-                        tag if (is_unsafe || tag == "!unsafe") && has_markup(typed) => {
-                            Kind::Text(typed.replace('{', "{{ '{' }}"))
-                        }
-                        "" if style.is_plain() => plain(typed).map_err(|why| (line, why))?,
-                        "!!int" | "!!bool" | "!!null" => plain(typed).map_err(|why| (line, why))?,
-                        "" | "!unsafe" | "!!str" => Kind::Text(typed.to_owned()),
-                        other => return Err((line, format!("the tag {other} is not supported"))),
-                    };
-                    (Yaml { kind, line, comment: None }, anchor, count)
-                }
-                Event::SequenceStart { anchor_id: anchor, tag, .. }
-                | Event::MappingStart { anchor_id: anchor, tag, .. } => {
-                    let is_unsafe = is_unsafe || tag_name(tag.as_deref()) == "!unsafe";
-                    open.push(Open { items: Vec::new(), line, anchor, before: count, is_unsafe });
-                    if open.len() > DEPTH_MAX {
-                        return Err((line, format!("it is nested deeper than {DEPTH_MAX} levels")));
-                    }
-                    continue;
-                }
-                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                    let Some(Open { items, line, anchor, before, .. }) = open.pop() else {
-                        continue;
-                    };
-                    let is_map = matches!(event, Event::MappingEnd { .. });
-                    let value = if is_map { to_map(items) } else { Yaml::from_iter(items) };
-                    (Yaml { line, ..value }, anchor, before)
-                }
-                Event::Alias { anchor_id: anchor, .. } => {
-                    let (value, size) = anchors.get(&anchor).cloned().unwrap_or_default();
-                    count += size;
-                    (value, 0, count)
-                }
-                _ => continue,
-            };
-            count += 1;
-            if count > NODES_MAX {
-                return Err((line, format!("it is limited to {NODES_MAX} keys and values")));
-            }
-            anchors.extend((anchor != 0).then(|| (anchor, (value.clone(), count - before))));
-            match open.last_mut() {
-                Some(outer) => outer.items.push(value),
-                None if document.is_none() => document = Some(value),
-                None if value.kind == Kind::Null => {}
-                None => return Err((line, "a second document is not supported".to_owned())),
-            }
+        let mut vault = |key: &str, line| self.secret(key, file, line);
+        let trees = read_as(text, Dialect::Ansible(&mut vault)).map_err(|faults| {
+            faults.into_iter().next().map_or_default(|it| (it.line.unwrap_or_default(), it.why))
+        })?;
+        let mut documents = trees.iter().map(convert).collect::<Result<Vec<_>, _>>()?.into_iter();
+        let first = documents.next().unwrap_or_default();
+        match documents.find(|it| it.kind != Kind::Null) {
+            Some(second) => Err((second.line, "a second document is not supported".to_owned())),
+            None => Ok(first),
         }
-        Ok(document.unwrap_or_default())
     }
 }

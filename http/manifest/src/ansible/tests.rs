@@ -41,6 +41,23 @@ fn a_vault_value_becomes_a_secret_and_an_unsafe_one_stays_text() {
 }
 
 #[test]
+fn keys_merges_and_tags_are_read_as_ansible_reads_them() {
+    for (text, same) in [
+        ("{a: 1, b: 2, a: 3}", "{a: 3, b: 2}"),
+        ("{<<: {a: 1, b: 1}, <<: {b: 2, c: 2}, c: 3}", "{a: 1, b: 2, c: 3}"),
+        ("{<<: [{a: 1}, {b: 2, a: 2}]}", "{b: 2, a: 1}"),
+        ("{yes: 010, 1: !!int '2', ~: !!str 3}\n---\n", "{true: 8, 1: 2, null: '3'}"),
+        ("!unsafe [1, {a: '{{ b }}'}]", "[1, {a: !unsafe '{{ b }}'}]"),
+        ("a: [b, !vault c]", r#"a: [b, "{{ secret('a') }}"]"#),
+    ] {
+        assert_eq!(load(text).unwrap(), load(same).unwrap(), "{text}");
+    }
+    for wrong in ["a: !b c", "a: {{ b }}", "a: b\n---\nc: d"] {
+        assert!(load(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
 fn both_formats_of_an_inventory_have_ansibles_precedence() {
     let ini = "[web]\nw[01:02]:2222\nw03 a=host\n[lab:children]\nweb\n[lab:vars]\na=lab\nb=lab\n\
                [web:vars]\na=web\nc=web\nansible_become_pass=x\n[db]\nd1\n";

@@ -12,6 +12,8 @@ pub(crate) enum Words {
     Strings,
     /// As in YAML 1.1, which kubectl reads.
     Booleans,
+    /// As strings, like every other scalar.
+    AllStrings,
 }
 
 /// The value of a word that is a boolean only in YAML 1.1.
@@ -35,6 +37,7 @@ impl Tree {
     pub(crate) fn to_json(&self, words: Words) -> Json {
         match &self.node {
             Node::Empty | Node::Null => Json::Null,
+            Node::Scalar(it) if words == Words::AllStrings => it.as_typed().into(),
             Node::Scalar(it) => scalar(it, words),
             Node::List(items) => items.iter().map(|it| it.to_json(words)).collect(),
             Node::Map(entries) => {

@@ -78,6 +78,17 @@ pub(super) fn tagged(tag: &Tag, text: &str) -> Result<Node, String> {
     Ok(Node::Scalar(scalar))
 }
 
+/// A scalar of Ansible's. Unless it is surely a string, it is left as typed, for YAML 1.1 to read.
+pub(super) fn of_ansible(tag: Option<&Tag>, text: &str, is_plain: bool) -> Result<Node, String> {
+    let is_typed = match &*tag.map_or_default(Tag::original) {
+        "" => is_plain,
+        "!!int" | "!!bool" | "!!null" => true,
+        "!unsafe" | "!!str" => false,
+        other => return Err(format!("the tag {other} is not supported")),
+    };
+    Ok(Node::Scalar(Scalar { value: text.into(), typed: is_typed.then(|| text.into()) }))
+}
+
 fn unknown(tag: &Tag) -> String {
     let tag = tag.original();
     let python = if tag.contains("python") { " (in Python: yaml.safe_dump)" } else { "" };
@@ -122,7 +133,7 @@ pub(crate) fn foreign(text: &str) -> Option<&'static str> {
 
 /// Why a body cannot be read on, and what to do.
 #[expect(clippy::too_many_lines, reason = "a flat table")]
-pub(crate) fn cause(kind: &ErrorKind) -> String {
+pub(super) fn cause(kind: &ErrorKind) -> String {
     use ErrorKind as E;
     let why = match kind {
         E::RecursionLimitExceeded => {

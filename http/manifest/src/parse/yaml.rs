@@ -6,6 +6,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag, options};
 use kraken_engine::model::{
     footprint::{EXPANDED_BYTES_MAX, Footprint as _},
+    template::has_markup,
     value::STRING_BYTES_MAX,
 };
 use kraken_types::problem::{FAULTS_MAX, Fault};
@@ -25,9 +26,25 @@ pub(crate) const DEPTH_MAX: usize = 64;
 /// Takes over what it stands before, in YAML 1.1.
 const MERGE: &str = "<<";
 
+/// What differs between kinds of files.
+#[derive(Default)]
+pub(crate) enum Dialect<'a> {
+    #[default]
+    Manifest,
+    /// As a manifest, but anchors and aliases may copy only so many bytes.
+    Limited(usize),
+    /// Keys may repeat, `!unsafe` quotes templates, and the function gives the text that replaces a
+    /// `!vault` value, from its key and its line.
+    Ansible(&'a mut dyn FnMut(&str, u64) -> String),
+}
+
 /// Reads a body of any number of documents.
 pub(crate) fn read(text: &str) -> Result<Vec<Tree>, Vec<Fault>> {
-    let mut reader = Reader::default();
+    read_as(text, Dialect::Manifest)
+}
+
+pub(crate) fn read_as(text: &str, dialect: Dialect<'_>) -> Result<Vec<Tree>, Vec<Fault>> {
+    let mut reader = Reader { dialect, ..Reader::default() };
     for (start, piece) in pieces(text) {
         if let Err(fault) = reader.read(start, &piece) {
             reader.faults.push(*fault);
@@ -66,7 +83,8 @@ fn pieces(text: &str) -> Vec<(Place, Cow<'_, str>)> {
 
 /// Puts trees together, and gathers what is wrong.
 #[derive(Default)]
-struct Reader {
+struct Reader<'a> {
+    dialect: Dialect<'a>,
     documents: Vec<Tree>,
     /// How many manifests the documents before hold.
     before: usize,
@@ -89,6 +107,7 @@ struct Open {
     /// How many nodes there were before it.
     before: usize,
     holds: Holds,
+    is_unsafe: bool,
 }
 
 enum Holds {
@@ -119,7 +138,7 @@ struct Anchored {
 
 type Step<T> = Result<T, Box<Fault>>;
 
-impl Reader {
+impl Reader<'_> {
     fn read(&mut self, start: Place, text: &str) -> Step<()> {
         let options = options! { emit_comments: false };
         for next in Parser::new_from_str_with_options(text, options) {
@@ -140,12 +159,10 @@ impl Reader {
                     self.scalar(text, (style, tag.as_deref()), anchor, place)?;
                 }
                 Event::SequenceStart { anchor_id: anchor, tag, .. } => {
-                    self.check_tag(tag.as_deref(), Kind::List, place);
-                    self.begin(Holds::List(Vec::new()), anchor, place)?;
+                    self.begin(Kind::List, tag.as_deref(), anchor, place)?;
                 }
                 Event::MappingStart { anchor_id: anchor, tag, .. } => {
-                    self.check_tag(tag.as_deref(), Kind::Map, place);
-                    self.begin(Holds::Map(Entries::default()), anchor, place)?;
+                    self.begin(Kind::Map, tag.as_deref(), anchor, place)?;
                 }
                 Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end()?,
                 Event::Alias { anchor_id: anchor, .. } => self.alias(anchor, place)?,
@@ -212,8 +229,9 @@ impl Reader {
 
     fn count_copy(&mut self, bytes: usize, place: Place) -> Step<()> {
         self.copied += bytes;
-        if self.copied > EXPANDED_BYTES_MAX {
-            let why = format!("aliases expand beyond {EXPANDED_BYTES_MAX} bytes; split the file");
+        let limit = if let Dialect::Limited(it) = self.dialect { it } else { EXPANDED_BYTES_MAX };
+        if self.copied > limit {
+            let why = format!("aliases expand beyond {limit} bytes; split the file");
             return self.too_much(place, why);
         }
         Ok(())
@@ -227,10 +245,15 @@ impl Reader {
         Ok(())
     }
 
-    fn check_tag(&mut self, tag: Option<&Tag>, kind: Kind, place: Place) {
-        if let Some(why) = tag.and_then(|tag| syntax::check_tag(tag, kind)) {
-            self.faults.push(self.fault_at_key(place, None, why));
-        }
+    fn is_ansible(&self) -> bool {
+        matches!(self.dialect, Dialect::Ansible(_))
+    }
+
+    /// Whether a node has Ansible's tag `!unsafe`, or lies within one that has.
+    fn is_unsafe(&self, tag: Option<&Tag>) -> bool {
+        self.is_ansible()
+            && (self.open.last().is_some_and(|it| it.is_unsafe)
+                || tag.is_some_and(|it| it.original() == "!unsafe"))
     }
 
     fn scalar(
@@ -250,32 +273,53 @@ impl Reader {
             map.key = Some(Waiting::Merge);
             return Ok(());
         }
-        let read = match tag {
-            Some(tag) => syntax::tagged(tag, text),
-            None if !is_plain => Ok(Node::Scalar(Scalar::text(text))),
-            None => Ok(syntax::plain(text)),
+        let string = |text: &str| Ok(Node::Scalar(Scalar::text(text)));
+        let is_unsafe = self.is_unsafe(tag);
+        let read = match (&mut self.dialect, tag) {
+            (Dialect::Ansible(vault), Some(tag)) if tag.original() == "!vault" => {
+                let key = self.open.iter().rev().find_map(|open| match &open.holds {
+                    Holds::Map(Entries { key: Some(Waiting::Key(key)), .. }) => Some(&*key.text),
+                    Holds::List(_) | Holds::Map(_) => None,
+                });
+                string(&vault(key.unwrap_or("vault"), place.line))
+            }
+            _ if is_unsafe && has_markup(text) => string(&text.replace('{', "{{ '{' }}")),
+            (Dialect::Ansible(_), _) => syntax::of_ansible(tag, text, is_plain),
+            (_, Some(tag)) => syntax::tagged(tag, text),
+            (_, None) if is_plain => Ok(syntax::plain(text)),
+            (_, None) => string(text),
         };
         let node = read.unwrap_or_else(|why| {
             self.faults.push(self.fault_at_key(place, None, why));
             Node::Null
         });
-        if text.len() > STRING_BYTES_MAX {
+        if text.len() > STRING_BYTES_MAX && !self.is_ansible() {
             let why = format!("a string is limited to {STRING_BYTES_MAX} bytes");
             self.faults.push(self.fault_at_key(place, None, why));
         }
         self.put(Tree { node, place }, anchor, 1)
     }
 
-    fn begin(&mut self, holds: Holds, anchor: usize, place: Place) -> Step<()> {
+    fn begin(&mut self, kind: Kind, tag: Option<&Tag>, anchor: usize, place: Place) -> Step<()> {
+        let checked = tag.filter(|_| !self.is_ansible());
+        if let Some(why) = checked.and_then(|tag| syntax::check_tag(tag, kind)) {
+            self.faults.push(self.fault_at_key(place, None, why));
+        }
         self.check_depth(1, place)?;
         let before = self.nodes;
         self.count(1, place)?;
-        self.open.push(Open { place, anchor, before, holds });
+        let holds = match kind {
+            Kind::List => Holds::List(Vec::new()),
+            Kind::Map => Holds::Map(Entries::default()),
+        };
+        self.open.push(Open { place, anchor, before, holds, is_unsafe: self.is_unsafe(tag) });
         Ok(())
     }
 
     fn end(&mut self) -> Step<()> {
-        let Some(Open { place, anchor, before, holds }) = self.open.pop() else { return Ok(()) };
+        let Some(Open { place, anchor, before, holds, .. }) = self.open.pop() else {
+            return Ok(());
+        };
         let node = match holds {
             Holds::List(items) => Node::List(items),
             Holds::Map(map) => Node::Map(self.entries(map)),
@@ -286,12 +330,17 @@ impl Reader {
     /// Holds the keys of a mapping against each other, and takes over what it merges: what stands
     /// in the mapping itself goes first.
     fn entries(&mut self, map: Entries) -> Vec<(Key, Tree)> {
-        let Entries { mut entries, merged, .. } = map;
+        let Entries { mut entries, mut merged, .. } = map;
+        if self.is_ansible() {
+            // As with any key that repeats, the last `<<` wins.
+            merged.reverse();
+        }
         let mut keys: Vec<&Key> = entries.iter().map(|(key, _)| key).collect();
         keys.sort_by(|one, other| one.text.cmp(&other.text));
         for pair in keys.windows(2) {
             if let [first, second] = pair
                 && first.text == second.text
+                && !self.is_ansible()
                 && self.faults.len() < FAULTS_MAX
             {
                 let why = format!("this key appears twice, first in line {}", first.place.line);
