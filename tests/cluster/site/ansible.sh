@@ -132,6 +132,30 @@ ansible_modules() {
   plan=$(kraken set n1 files/f/{state=PRESENT,path=/echoed,content=x} --plan)
   [[ $plan = *'files/f: content differs'* && $plan != *2retnuh* ]]
 
+  # No command line has the environment. This sudo logs its arguments and drops the variables.
+  install -m 755 /dev/stdin n1/usr/local/bin/sudo <<'END'
+#!/bin/sh
+echo "$*" >>/sudo.log
+shift 4
+user=$1
+shift
+exec env -i /usr/sbin/runuser -u "$user" -- "$@"
+END
+  cp {n1,n2}/usr/local/bin/sudo
+  local user env="{PW: '{{ secret(\"pw\") }}', ODD: \"it's\\n\$a \\\\n\"}"
+  local shows='printenv PW ODD >/tmp/$0; id -un >>/tmp/$0; cat /proc/[0-9]*/cmdline >/tmp/$0.ps; true'
+  for user in root daemon; do
+    kraken apply -f - <<<"{kind: profile, name: env, cfg: {selector: site=lab, node: {ansible: {env: {
+      module: command, user: $user, env: $env, args: {argv: [sh, -c, '$shows', $user], creates: /tmp/$user}}}}}}"
+    converged 'n[1-2]'
+    [[ $(on n1 cat "/tmp/$user") = $'hunter2\nit\'s\n$a \\n\n'$user ]]
+    on n1 grep -q python "/tmp/$user.ps"
+    not on n1 grep -q hunter2 "/tmp/$user.ps"
+  done
+  grep -q python n1/sudo.log
+  not grep hunter2 n1/sudo.log
+  kraken delete profile/env
+
   # A map keeps its order.
   kraken apply -f - <<<"{kind: profile, name: map, cfg: {selector: site=lab, dialect: ansible, node: {
     vars: {data: {z: 1, a: {q: 2, b: 3}}}, ansible: {map: {module: copy, args: {dest: /map, content: '{{ data }}'}}}}}}"

@@ -21,12 +21,17 @@ use kraken_actors::module::{
 use kraken_os::{private::is_private_at, process::PATH_DEFAULT};
 use serde_json::{Value as Json, json};
 
-use crate::runtime::{command, secret_files::SecretFiles, shim::call::Call};
+use crate::{
+    runtime::{command, secret_files::SecretFiles, shim::call::Call},
+    system::config_file,
+};
 
 /// How long a check may take.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(2);
 /// Precedes the index and the result of a task in the output.
 const MARK: &str = "KRAKEN-RESULT ";
+/// The connection plugin of tasks with an environment, which keeps that off command lines.
+const CONNECTION: &str = "kraken_local";
 /// Most changed lines that a difference quotes.
 const QUOTED_LINES_MAX: usize = 8;
 
@@ -135,10 +140,16 @@ impl Task {
             .as_ref()
             .map(|it| format!("become: true, become_user: !unsafe {}, ", json!(it)));
         let call = format!("{}: !unsafe {}", json!(self.module), self.args);
-        let (user, env) = (user.unwrap_or_default(), &self.env);
+        let user = user.unwrap_or_default();
+        let env = match self.env.as_str() {
+            "{}" => String::new(),
+            env => {
+                format!("vars: {{ansible_connection: {CONNECTION}}}, environment: !unsafe {env}, ")
+            }
+        };
         let print = format!("{MARK}{index} {{{{ result | to_json | b64encode }}}}");
         printable(&format!(
-            "{{{call}, {user}environment: !unsafe {env}, register: result, ignore_errors: true}}, \
+            "{{{call}, {user}{env}register: result, ignore_errors: true}}, \
              {{ansible.builtin.debug: {{msg: \"{print}\"}}}}, "
         ))
     }
@@ -300,8 +311,10 @@ impl Runner {
             ));
         }
         let tasks: String = tasks.iter().enumerate().map(|(index, it)| it.to_yaml(index)).collect();
+        // Ansible finds it beside the playbook.
+        let plugin = self.data.join(format!("connection_plugins/{CONNECTION}.py"));
+        config_file::write(plugin, Some(include_str!("kraken_local.py")))?;
         let write = || {
-            fs::create_dir_all(&self.data)?;
             let mut file = tempfile::Builder::new().suffix(".yml").tempfile_in(&self.data)?;
             writeln!(file, "[{{hosts: all, gather_facts: false, tasks: [{tasks}]}}]")?;
             Ok::<_, std::io::Error>((file, fs::File::open("/dev/null")?))
