@@ -154,7 +154,7 @@ impl Args {
             Some(_) => {}
         }
         if let Some(restore) = restore {
-            restore.require_old_cluster_down(console).await?;
+            restore.require_old_cluster_down(&machine, console).await?;
             return restore.run(&machine, &config, console).await;
         }
         let Some(token) = token else { return self.create(&machine, &config, console).await };

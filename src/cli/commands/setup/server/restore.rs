@@ -1,6 +1,7 @@
 //! `kraken setup server --restore`: creates a cluster from a backup.
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
@@ -13,7 +14,10 @@ use kraken_types::view::security::RecoveryKey;
 use serde_json::json;
 
 use super::{Machine, Role, await_vote, connect, creating_file, invitation, refusal, report};
-use crate::{cli::commands::cluster::snapshot, exit::Failure, paths, terminal::console::Console};
+use crate::{
+    cli::commands::cluster::snapshot, daemon::peers, exit::Failure, paths,
+    terminal::console::Console,
+};
 
 /// This file in the data folder names the backup of a restore that has not finished.
 const RESTORING: &str = "setup-is-restoring";
@@ -26,6 +30,15 @@ const CONFIRM: &str = "The cluster is frozen, and its restored tokens and logins
 
 fn restoring_file() -> PathBuf {
     Role::Server.data_folder().join(RESTORING)
+}
+
+/// The old members that accept connections, and whether they may be a quorum. Members may have
+/// been added, replaced or removed since the backup, so any two may be one.
+async fn probe(voters: &[String], known: &[String]) -> (Vec<String>, bool) {
+    let all: BTreeSet<String> = voters.iter().chain(known).cloned().collect();
+    let running = snapshot::listening(&Vec::from_iter(all)).await;
+    let may_have_quorum = running.len() > 1 || !running.is_empty() && running == voters;
+    (running, may_have_quorum)
 }
 
 /// A verified backup and its recovery key.
@@ -57,15 +70,22 @@ impl Restore {
         format!("{:x} {} {}", header.cluster.get(), header.epoch, header.revision)
     }
 
-    /// Refuses while a majority of the backup's voters accepts connections, unless an earlier run
-    /// has begun the restore: they may have joined the new cluster since. Warns of a minority.
-    pub(super) async fn require_old_cluster_down(&self, console: &Console) -> Result<(), Failure> {
+    /// Refuses while old members may have a quorum, unless an earlier run has begun the restore:
+    /// they may have joined the new cluster since. Warns of a single one.
+    pub(super) async fn require_old_cluster_down(
+        &self,
+        machine: &Machine<'_>,
+        console: &Console,
+    ) -> Result<(), Failure> {
         if restoring_file().exists() {
             return Ok(());
         }
         let voters = &self.backup.header.voters;
-        let running = snapshot::listening(voters).await;
-        if 2 * running.len() <= voters.len() {
+        let configured = machine.existing.iter().flat_map(|it| &it.config.cluster.join);
+        let configured: Vec<String> = configured.cloned().collect();
+        let known = peers::known(&configured, &Role::Server.data_folder());
+        let (running, may_have_quorum) = probe(voters, &known).await;
+        if !may_have_quorum {
             for address in running {
                 console.note(format!(
                     "warning: something still listens at {address}; if that is an old member, stop \
@@ -133,5 +153,31 @@ impl Restore {
                 )
                 .also_hint(WITHOUT_KEY)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn members_that_joined_after_the_backup_count_as_running() {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [a, b] = listeners.each_ref().map(|it| it.local_addr().unwrap().to_string());
+        let down = "127.0.0.1:0".to_owned();
+        for (voters, known, expected) in [
+            (vec![&down], vec![&a, &b], (2, true)),
+            (vec![&down, &a], vec![&b], (2, true)),
+            (vec![&a], vec![], (1, true)),
+            (vec![&down, &a], vec![&a], (1, false)),
+            (vec![&down], vec![&a], (1, false)),
+            (vec![&down], vec![], (0, false)),
+        ] {
+            let [voters, known] = [voters, known].map(|it| Vec::from_iter(it.into_iter().cloned()));
+            let (running, may_have_quorum) = probe(&voters, &known).await;
+            assert_eq!((running.len(), may_have_quorum), expected, "{voters:?} {known:?}");
+        }
     }
 }
