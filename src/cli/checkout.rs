@@ -1,15 +1,17 @@
 //! The git commit from which manifests are applied, as it is recorded in the note of a write.
 
 use std::{
-    collections::BTreeSet,
-    env, fmt,
+    collections::{BTreeMap, BTreeSet},
+    env, fmt, fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     time::{Duration, UNIX_EPOCH},
 };
 
-use kraken_client::{Client, Error};
+use kraken_client::{ApplyQuery, Client, Error, TargetsQuery};
+use kraken_identity::fingerprint;
 use kraken_manifest::folder::Bundle;
+use kraken_types::view::RevisionItem;
 
 use crate::{
     exit::{Exit, Failure},
@@ -61,6 +63,8 @@ impl Commit {
 pub(super) struct Checkout {
     folder: PathBuf,
     head: Commit,
+    /// Tells its uncommitted changes from those of other checkouts.
+    id: String,
     is_modified: bool,
     /// Whether only single files of it are applied.
     is_partial: bool,
@@ -150,6 +154,37 @@ pub(super) async fn require_readable(named: &[PathBuf], client: &Client) -> Resu
     ))
 }
 
+/// The note of a write without what the user has written.
+fn marks(write: &RevisionItem) -> &str {
+    write.note.iter().find_map(|it| it.split(": ").next()).unwrap_or_default()
+}
+
+/// The first path or label that manifests would set back to its value at a revision. If they cannot
+/// be planned, the write says what is wrong.
+async fn first_reverted(
+    since: u64,
+    manifests: &str,
+    how: &ApplyQuery,
+    client: &Client,
+) -> Option<String> {
+    let diff = client.diff(since, None, &TargetsQuery::All).await.ok()?;
+    let later: BTreeMap<_, _> =
+        diff.objects.iter().map(|it| (&it.object, &it.alteration)).collect();
+    (!later.is_empty()).then_some(())?;
+    let plan = client.plan_set(manifests, how).await.ok()?.whole().await.ok()?;
+    plan.objects.iter().find_map(|planned| {
+        let later = later.get(&planned.object)?;
+        let before: BTreeMap<_, _> = later.cfg.iter().map(|it| (&it.path, &it.from)).collect();
+        let path = planned.cfg.iter().find(|it| before.get(&it.path) == Some(&&it.to));
+        let label = planned.labels.iter().find(|it| {
+            later.labels.iter().any(|change| change.label == it.label && change.from == it.to)
+        });
+        let what =
+            path.map(|it| it.path.clone()).or(label.map(|it| format!("label {}", it.label)))?;
+        Some(format!("{} of {}", printable(&what), printable(&planned.object)))
+    })
+}
+
 impl Checkout {
     /// That of the first file or folder that git tracks, if there is one and git is installed.
     pub(super) fn of(named: &[PathBuf], console: &Console) -> Option<Self> {
@@ -185,15 +220,22 @@ impl Checkout {
             |scope: &[&str]| git_text(folder, &[&["status", "--porcelain"], scope].concat());
         let is_modified = !changes(&["--untracked-files=no"])?.is_empty()
             || path.is_dir() && !changes(&["--", "."])?.is_empty();
-        Some(Self { folder: folder.to_owned(), head, is_modified, is_partial: !path.is_dir() })
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let place = host + &git_text(folder, &["rev-parse", "--show-toplevel"])?;
+        let id = fingerprint(place.as_bytes()).short();
+        Some(Self { folder: folder.to_owned(), head, id, is_modified, is_partial: !path.is_dir() })
     }
 
     /// The note of a write: the commit, then what the user has written.
     pub(super) fn note(&self, typed: Option<&str>) -> String {
         let partial = if self.is_partial { PARTIAL } else { "" };
-        let modified = if self.is_modified { MODIFIED } else { "" };
+        let modified = if self.is_modified { self.own_changes() } else { String::new() };
         let typed = typed.map_or_default(|it| format!(": {it}"));
         format!("{}{partial}{modified}{typed}", self.head)
+    }
+
+    fn own_changes(&self) -> String {
+        format!("{MODIFIED} in checkout {}", self.id)
     }
 
     /// Whether HEAD contains a commit; `None` if the checkout cannot tell.
@@ -209,45 +251,92 @@ impl Checkout {
     }
 
     /// Warns if the checkout is stale, for a plan.
-    pub(super) async fn warn_if_stale(&self, client: &Client, console: &Console) {
-        if let Ok(Some(why)) = self.staleness(client).await {
+    pub(super) async fn warn_if_stale(
+        &self,
+        manifests: &str,
+        how: &ApplyQuery,
+        client: &Client,
+        console: &Console,
+    ) {
+        if let Ok(Some(why)) = self.staleness(manifests, how, client).await {
             console.warning_printer()(&format!("{why}, so run `git pull` first"));
         }
     }
 
     /// Refuses a stale checkout.
-    pub(super) async fn require_current(&self, client: &Client) -> Result<(), Failure> {
-        let Some(why) = self.staleness(client).await? else { return Ok(()) };
+    pub(super) async fn require_current(
+        &self,
+        manifests: &str,
+        how: &ApplyQuery,
+        client: &Client,
+    ) -> Result<(), Failure> {
+        let Some(why) = self.staleness(manifests, how, client).await? else { return Ok(()) };
         Err(Failure::new(Exit::Refused, why).hint(
             "nothing was changed; run `git pull` first, or add --allow-stale to apply it as it is",
         ))
     }
 
-    /// Says so if the checkout lacks the commit from which a folder of its repository was last
-    /// applied, or one from which a file was applied since.
-    async fn staleness(&self, client: &Client) -> Result<Option<String>, Error> {
+    /// Why the checkout is stale, if it is.
+    async fn staleness(
+        &self,
+        manifests: &str,
+        how: &ApplyQuery,
+        client: &Client,
+    ) -> Result<Option<String>, Error> {
         let writes = client.revisions(WRITES_SEARCHED).await?;
         let commits =
             writes.items.iter().filter_map(|it| Some((it, Commit::read(it.note.as_ref()?)?)));
         let own = commits.filter(|it| it.1.repository.eq_ignore_ascii_case(&self.head.repository));
+        let own: Vec<_> = own.collect();
+        if let Some(why) = self.lacks_commit(&own) {
+            return Ok(Some(why));
+        }
+        // An apply that changes nothing is not in the history. So a later commit may hold what was
+        // set by hand, or applied before it was committed.
+        let Some(since) = self.last_known_revision(&own) else { return Ok(None) };
+        Ok(first_reverted(since, manifests, how, client).await.map(|it| {
+            format!(
+                "{it} was changed since commit {} was applied, and applying that commit again \
+                 would undo the change",
+                self.head.id
+            )
+        }))
+    }
+
+    /// If HEAD is the commit that was applied last: the revision after which writes may be news to
+    /// this checkout.
+    fn last_known_revision(&self, applies: &[(&RevisionItem, Commit)]) -> Option<u64> {
+        let mut known = None;
+        for (write, _) in applies.iter().take_while(|it| it.1.id == self.head.id) {
+            if marks(write).contains(&self.own_changes()) {
+                return Some(write.revision);
+            }
+            known = Some(write.revision.saturating_sub(marks(write).contains(MODIFIED).into()));
+        }
+        known
+    }
+
+    /// Says so if the checkout lacks the commit from which a folder of its repository was last
+    /// applied, or one from which a file was applied since.
+    fn lacks_commit(&self, applies: &[(&RevisionItem, Commit)]) -> Option<String> {
         let mut seen = BTreeSet::new();
-        for (write, applied) in own {
-            let marks = write.note.iter().find_map(|it| it.split(": ").next()).unwrap_or_default();
+        for (write, applied) in applies {
+            let marks = marks(write);
             if seen.insert(applied.id.clone())
-                && let Some(lacking) = self.lacks(&applied, marks.ends_with(MODIFIED))
+                && let Some(lacking) = self.lacks(applied, marks.contains(MODIFIED))
             {
-                return Ok(Some(format!(
+                return Some(format!(
                     "this checkout does not contain {lacking}, which {} applied in revision {}; \
                      applying it may undo that change",
                     printable(&write.author),
                     write.revision
-                )));
+                ));
             }
             if !marks.contains(PARTIAL) || seen.len() == COMMITS_CHECKED {
                 break;
             }
         }
-        Ok(None)
+        None
     }
 
     /// What the checkout lacks of an applied commit, in words.
@@ -271,6 +360,7 @@ mod tests {
         let checkout = Checkout {
             folder: PathBuf::new(),
             head: head.clone(),
+            id: "3fa2c1d0".to_owned(),
             is_modified: true,
             is_partial: false,
         };

@@ -86,9 +86,9 @@ impl Args {
         how.note.clone_from(&self.note);
         if let Some(checkout) = Checkout::of(&self.file, console) {
             if self.plan {
-                checkout.warn_if_stale(client, console).await;
+                checkout.warn_if_stale(text, &how, client, console).await;
             } else if !self.allow_stale {
-                checkout.require_current(client).await?;
+                checkout.require_current(text, &how, client).await?;
             }
             how.note = Some(checkout.note(self.note.as_deref()));
         } else if !self.plan && !self.allow_stale {

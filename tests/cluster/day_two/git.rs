@@ -53,6 +53,18 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     shell.run("kraken apply -f old --allow-stale").await?;
     shell.says("kraken history -o wide --limit 1", "with uncommitted changes").await?;
     shell.says("kraken plan -f old-shallow", "not contain the uncommitted changes").await?;
+    // Changes of its own do not let a checkout undo those of another, but it may undo its own.
+    shell.run("echo '{kind: profile, name: r}' > old-shallow/r.yaml").await?;
+    shell.fails("kraken apply -f old-shallow", "vars/v of profile/p was changed since").await?;
+    shell.run("sed -i s/5/6/ old/p.yaml; kraken apply -f old").await?;
+    shell.run("sed -i s/6/5/ old/p.yaml; kraken apply -f old").await?;
+    // The history does not have a commit that only records an urgent fix.
+    shell.run("kraken apply -f new; kraken label m1 a=b; kraken apply -f new").await?;
+    shell.run("kraken set profile/p node/vars/v=3").await?;
+    shell.says("kraken apply -f site", "nothing to change").await?;
+    shell.says("kraken plan -f new", "would undo the change").await?;
+    shell.fails("kraken apply -f new", "vars/v of profile/p was changed since").await?;
+    shell.says("kraken apply -f new --allow-stale", "changed").await?;
     shell.run("cp new/p.yaml .; kraken apply -f p.yaml --note plain").await?;
     assert!(!shell.run("kraken history -o wide --limit 1").await?.contains("git "));
     cluster.pass()
