@@ -2,6 +2,7 @@
 
 import { get, send, setCsrf } from './api.js';
 import { button, el } from './dom.js';
+import { notice } from './notice.js';
 
 /**
  * Asks who this is. Shows how to log in if that is needed.
@@ -25,8 +26,12 @@ export async function identify(main) {
 }
 
 async function logOut() {
-  await send('DELETE', '/v1/login');
-  location.reload();
+  try {
+    await send('DELETE', '/v1/login');
+    location.reload();
+  } catch (problem) {
+    notice(`You are still logged in: ${problem.message}`, { bad: true });
+  }
 }
 
 /** @param {HTMLElement} main */

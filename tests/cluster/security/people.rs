@@ -193,6 +193,11 @@ async fn a_browser_logs_in_by_link_or_issuer_and_every_member_knows_it() -> Resu
     page.picture(&picture("login.png")).await?;
     page.click_text("Log in with corp").await?;
     page.shows("Log out user/corp:ann").await?;
+    page.call("Network.enable", json!({})).await?;
+    page.call("Network.setBlockedURLs", json!({ "urls": ["*/v1/login"] })).await?;
+    page.click("#logout").await?;
+    page.shows("You are still logged in").await?;
+    page.call("Network.setBlockedURLs", json!({ "urls": [] })).await?;
     page.click("#logout").await?;
     page.shows("kraken login --browser").await?;
 
