@@ -22,6 +22,9 @@ async fn restored_tokens_and_logins_are_disabled_until_root_confirms() -> Result
     let ann = user(&root, "ann", "admin").await?;
     root.run("kraken token create --for user --user bob > bob.token").await?;
     root.run("kraken ca show > ca.pem; kraken ca recovery-key > key").await?;
+    let log_in = "curl -fs --cacert ca.pem -c jar $(kraken login --browser)";
+    let browse = "curl -s --cacert ca.pem -b jar https://$HTTP/v1/nodes";
+    root.says(&format!("{log_in}; {browse}"), r#""m1""#).await?;
     root.run("kraken cluster snapshot save backup; kraken token delete leaked").await?;
 
     restore(&mut cluster).await?;
@@ -47,5 +50,8 @@ async fn restored_tokens_and_logins_are_disabled_until_root_confirms() -> Result
     ann.says("kraken get nodes", "m1").await?;
     root.of("bob").says("kraken login < bob.token", "logged in").await?;
     leaked.fails("kraken get nodes", "revoked").await?;
+    // It may have been logged out after the backup.
+    root.says(browse, "log in again").await?;
+    root.says(&format!("{log_in}; {browse}"), r#""m1""#).await?;
     cluster.pass()
 }

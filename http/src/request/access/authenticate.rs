@@ -141,7 +141,11 @@ async fn verify(
             Caller::new(by, peer)
         }
         Credential::Cookie(sealed) => {
-            let Session { by, lasts, csrf } = session::open(session::COOKIE, sealed, shared)?;
+            let Session { by, lasts, csrf, epoch } =
+                session::open(session::COOKIE, sealed, shared)?;
+            if epoch != shared.api.quorum.epoch() {
+                return Err(Problem::unauthenticated("the cluster was restored; log in again"));
+            }
             let session = security.root.map(|root| (csrf, root));
             Caller { lasts: Some(lasts), session, ..Caller::new(by, peer) }
         }

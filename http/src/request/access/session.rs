@@ -11,6 +11,7 @@ use hyper::{
     header::{self, HeaderValue},
 };
 use kraken_engine::model::{
+    id::Epoch,
     security::{By, Fingerprint},
     time::Millis,
 };
@@ -38,6 +39,8 @@ pub(crate) struct Session {
     pub(crate) by: By,
     pub(crate) lasts: (Millis, Millis),
     pub(crate) csrf: String,
+    /// A restore forgets the later logouts, so a session ends with the epoch in which it began.
+    pub(crate) epoch: Epoch,
 }
 
 /// A text that nobody can guess.
@@ -51,8 +54,8 @@ pub(crate) fn subject(csrf: &str) -> String {
 }
 
 impl Session {
-    pub(crate) fn begin(by: By, now: Millis) -> Result<Self, Problem> {
-        Ok(Self { by, lasts: (now, now.after(LASTS)), csrf: nonce()? })
+    pub(crate) fn begin(by: By, now: Millis, epoch: Epoch) -> Result<Self, Problem> {
+        Ok(Self { by, lasts: (now, now.after(LASTS)), csrf: nonce()?, epoch })
     }
 }
 

@@ -95,7 +95,7 @@ fn link(mut call: Call) -> Answer {
     if by.proof == Proof::Plain {
         by.proof = Proof::Local;
     }
-    let mut session = Session::begin(by, api.clock.wall())?;
+    let mut session = Session::begin(by, api.clock.wall(), api.quorum.epoch())?;
     session.lasts.1 =
         call.caller.lasts.map_or(session.lasts.1, |(_, ends)| ends.min(session.lasts.1));
     let code = call.shared.access.links.offer(session, api.clock.steady())?;
@@ -204,7 +204,8 @@ async fn callback(mut call: Call) -> Answer {
     let (security, login) =
         (shared.api.registrar.tls().registry(), (&pending.issuer, pending.nonce.as_str()));
     let user = shared.access.providers.verify(token, &security, Some(login)).await?;
-    let mut response = logged_in(&call, &Session::begin(user.by, now)?).await?;
+    let session = Session::begin(user.by, now, shared.api.quorum.epoch())?;
+    let mut response = logged_in(&call, &session).await?;
     response
         .headers_mut()
         .append(SET_COOKIE, session::set(PENDING_COOKIE, &(), (Duration::ZERO, "Lax"), shared)?);
