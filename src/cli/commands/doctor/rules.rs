@@ -29,6 +29,8 @@ const CLOCK_FAILURE_SECONDS: u64 = 10;
 /// Certificates are renewed 10 days before they expire.
 const CERTIFICATE_WARNING_SECONDS: u64 = 9 * DAY_SECONDS;
 const CA_WARNING_SECONDS: u64 = 90 * DAY_SECONDS;
+/// The time between the two dates of a CA's certificate, which begins an hour before its creation.
+const CA_LIFETIME_SECONDS: u64 = 3_653 * DAY_SECONDS + 3_600;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const ENABLE_NTP: &str = "install chrony, or run `timedatectl set-ntp true`";
 
@@ -350,6 +352,11 @@ pub(super) fn security(status: &SecurityView) -> Vec<Finding> {
         0 => Failed.of("ca", "the CA has expired", rotate),
         1..CA_WARNING_SECONDS => {
             Warning.of("ca", format!("the CA expires in {}", span(left)), rotate)
+        }
+        _ if left > CA_LIFETIME_SECONDS => {
+            let early = span(left - CA_LIFETIME_SECONDS);
+            let message = format!("the CA becomes valid only in {early}, so browsers refuse it");
+            Failed.of("ca", message, format!("correct the clocks of the members, then {rotate}"))
         }
         _ => Finding::ok("ca", "the CA is valid"),
     });

@@ -1,5 +1,7 @@
 //! A table for each rule.
 
+use kraken_engine::model::{id::ClusterId, time::Millis};
+use kraken_identity::{ca::Ca, key::Key, verdict::expiry};
 use kraken_types::view::security::MemberSecurity;
 use serde_json::json;
 
@@ -137,13 +139,15 @@ fn the_problems_of_security_are_found() {
         members: vec![member],
         ..SecurityView::default()
     };
-    let rows: [(Change, &str); 11] = [
+    let rows: [(Change, &str); 13] = [
         (|_| {}, ""),
         (|it| it.members[0].http_certificate_seconds_left = Some(0), "Failed: http.certificate"),
         (|it| it.members[0].http_certificate_seconds_left = Some(9), "Warning: http.certificate"),
         (|it| it.mode = "open".into(), "Warning: security is open"),
         (|it| it.mode = "enabled".into(), "Warning: security is enabled, but not required"),
         (|it| it.ca_seconds_left = Some(CA_WARNING_SECONDS - 1), "Warning: the CA expires in"),
+        (|it| it.ca_seconds_left = Some(CA_LIFETIME_SECONDS), ""),
+        (|it| it.ca_seconds_left = Some(CA_LIFETIME_SECONDS + 1), "Failed: the CA becomes valid"),
         (|it| it.ca_seconds_left = Some(0), "Failed: the CA has expired"),
         (|it| it.members[0].has_root_key = false, "Failed: no member has the root key"),
         (|it| it.is_recovery_key_shown = false, "Warning: nobody has saved"),
@@ -156,4 +160,12 @@ fn the_problems_of_security_are_found() {
         let found = problems(security(&status));
         assert!(found.starts_with(expected) && found.is_empty() == expected.is_empty(), "{found}");
     }
+}
+
+#[test]
+fn the_lifetime_of_a_ca_is_that_of_its_certificate() {
+    let ca = Ca { cluster: ClusterId::default(), key: Key::generate().unwrap() };
+    let begins = Millis::new(1_800_000_000_000);
+    let certificate = ca.certify(&ca, begins.after(Duration::from_hours(1))).unwrap();
+    assert_eq!(expiry(&certificate).unwrap().since(begins).as_secs(), CA_LIFETIME_SECONDS);
 }
