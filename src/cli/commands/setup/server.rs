@@ -232,16 +232,12 @@ async fn join(
     machine.write_token(token)?;
     machine.start()?;
     let client = connect()?;
-    // A member whose configuration has `cluster.join` may join by itself meanwhile.
-    if local_view(&client, machine).await?.cluster.is_none()
-        && let Err(error) = client.cluster_join(via, false).await
-        && local_view(&client, machine).await?.leader.is_none()
-    {
-        return Err(Failure::from(error)
-            .within("cannot join")
-            .hint(format!("check --join, the token, and that port {RAFT_PORT} is open"))
-            .also_hint(NEW_TOKEN));
-    }
+    request_join(&client, machine, via).await.map_err(|failure| {
+        failure.also_hint(format!(
+            "if {name} was a member before, first run `kraken cluster remove {name}` on a member \
+             that works"
+        ))
+    })?;
     let cluster = await_vote(&client, machine).await?;
     // It is set only now, so that a mistyped address never gets into the file.
     let is_unedited =
@@ -258,6 +254,25 @@ async fn join(
     drop(fs::remove_file(TOKEN_FILE));
     let agents = invitation::for_agents(&client, &cluster).await?;
     console.print(report(&cluster, vec![agents]))
+}
+
+/// Makes the local member join, unless it has.
+async fn request_join(
+    client: &Client,
+    machine: &Machine<'_>,
+    via: &[String],
+) -> Result<(), Failure> {
+    // A member whose configuration has `cluster.join` may join by itself meanwhile.
+    if local_view(client, machine).await?.cluster.is_none()
+        && let Err(error) = client.cluster_join(via, false).await
+        && local_view(client, machine).await?.leader.is_none()
+    {
+        return Err(Failure::from(error)
+            .within("cannot join")
+            .hint(format!("check --join, the token, and that port {RAFT_PORT} is open"))
+            .also_hint(NEW_TOKEN));
+    }
+    Ok(())
 }
 
 fn second_cluster(machine: &Machine<'_>) -> Failure {
