@@ -82,6 +82,13 @@ async fn access(download: &Instance) -> Result<Access> {
 impl Downloads {
     pub(super) fn new(kit: &Kit) -> Self {
         let data = std::path::absolute(&kit.data).unwrap_or_else(|_| kit.data.clone());
+        // What a killed agent has fetched is in folders that are named by a digest alone.
+        for entry in fs::read_dir(&data).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            if name.len() == digest("").len() && entry.path().extension().is_none() {
+                fs::remove_dir_all(entry.path()).ok();
+            }
+        }
         Self { data, checksums: RefCell::default() }
     }
 

@@ -197,5 +197,6 @@ rollback_of_unpacking() { kraken rollback "$(<before)" --all; }
 after_killed_unpacking() {
   soon test ! -e tool/lib
   converged n1
+  [[ -z $(find . -path '*/modules/downloads/*/download') ]]
   listing tool | diff original -
 }
