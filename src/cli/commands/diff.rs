@@ -143,11 +143,8 @@ pub(super) fn shown(value: &Json, look: Look) -> String {
 }
 
 /// A number of objects.
-pub(super) fn counted(objects: usize) -> String {
-    match objects {
-        1 => "1 object".to_owned(),
-        count => format!("{count} objects"),
-    }
+pub(super) fn counted<N: std::fmt::Display + PartialEq + From<u8>>(objects: N) -> String {
+    if objects == 1.into() { "1 object".to_owned() } else { format!("{objects} objects") }
 }
 
 /// One line for each object that differs between two Kubernetes manifests.

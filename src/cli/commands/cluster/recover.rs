@@ -15,6 +15,7 @@ use kraken_tls::web::Roots;
 
 use super::confirm::NEXT_STEP;
 use crate::{
+    cli::commands::diff::counted,
     daemon::{self, server::RAFT_FOLDER},
     exit::{Exit, Failure},
     remote::logins,
@@ -65,13 +66,13 @@ impl Args {
         }
         let recovered = recover(&data).await.context("nothing was changed")?;
         console.print(format!(
-            "cluster {:x} continues in epoch {} at revision {}, with {} objects as of revision \
+            "cluster {:x} continues in epoch {} at revision {}, with {} as of revision \
              {}\nthe previous data is kept in {}\nstart this server, then let new members join it \
              with empty data folders\n{NEXT_STEP}",
             recovered.cluster.get(),
             recovered.epoch,
             recovered.revision,
-            recovered.objects,
+            counted(recovered.objects),
             recovered.held,
             recovered.kept.display(),
         ))

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::confirm::NEXT_STEP;
-use crate::{exit::Failure, terminal::console::Console};
+use crate::{cli::commands::diff::counted, exit::Failure, terminal::console::Console};
 
 /// Bytes that are sent at a time.
 const PIECE_BYTES: usize = 256 << 10;
@@ -168,9 +168,9 @@ fn describe(file: &Path, verified: &Verified) -> String {
         count => format!(" and {count} blobs"),
     };
     format!(
-        "{}: {} objects{blobs} at revision {}, epoch {}, of cluster {:x}, {} bytes, by release {}",
+        "{}: {}{blobs} at revision {}, epoch {}, of cluster {:x}, {} bytes, by release {}",
         file.display(),
-        header.objects,
+        counted(header.objects),
         header.revision,
         header.epoch,
         header.cluster.get(),
