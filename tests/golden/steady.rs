@@ -131,6 +131,15 @@ fn last_of_progress(text: &str) -> String {
     lines.iter().enumerate().filter(is_last).map(|(_, line)| format!("{line}\n")).collect()
 }
 
+/// Notes without the progress that came before the result, which depends on timing.
+pub(crate) fn without_outdated_progress(notes: &str, result: &str) -> String {
+    let what = |line: &str| Some(PROGRESS.captures(line.trim())?.get(1)?.as_str().to_owned());
+    let is_outdated = |note: &str| {
+        what(note).is_some() && result.lines().any(|it| it != note && what(it) == what(note))
+    };
+    notes.lines().filter(|it| !is_outdated(it)).flat_map(|it| [it, "\n"]).collect()
+}
+
 /// JSON or YAML without what is said of the machine.
 fn without_facts(text: &str) -> String {
     let depth = |line: &str| line.len() - line.trim_start().len();

@@ -10,7 +10,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::cli::{Cli, Said};
 
-use crate::{KRAKEN, steady::Steady};
+use crate::{
+    KRAKEN,
+    steady::{Steady, without_outdated_progress},
+};
 
 /// Transcripts that are being written, by page.
 #[derive(Debug)]
@@ -63,6 +66,7 @@ impl Book {
         exit: &str,
     ) -> Result<()> {
         let (out, err) = (self.stream(line, &said.out)?, self.stream(line, &said.err)?);
+        let err = without_outdated_progress(&err, &out);
         let line = self.steady.text(&format!("$ kraken {line}"))?;
         let line = line.trim_end();
         let entry = format!("{line}\nstdout:\n{out}stderr:\n{err}exit: {exit}\n\n");

@@ -136,7 +136,6 @@ impl Args {
             let now = timeout_at(deadline, self.look(&client, &kind, &nodes, &mut seen)).await;
             let Some(mut now) = now.ok().transpose()? else { break };
             if now.is_done() && is_confirmed {
-                progress.detail(&what, now.done, now.total, "");
                 drop(progress);
                 return self.report_success(console, &kind, &now);
             }
