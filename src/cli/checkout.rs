@@ -308,10 +308,10 @@ impl Checkout {
     fn last_known_revision(&self, applies: &[(&RevisionItem, Commit)]) -> Option<u64> {
         let mut known = None;
         for (write, _) in applies.iter().take_while(|it| it.1.id == self.head.id) {
-            if marks(write).contains(&self.own_changes()) {
+            if !marks(write).contains(MODIFIED) || marks(write).contains(&self.own_changes()) {
                 return Some(write.revision);
             }
-            known = Some(write.revision.saturating_sub(marks(write).contains(MODIFIED).into()));
+            known = Some(write.revision.saturating_sub(1));
         }
         known
     }

@@ -54,6 +54,7 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     shell.says("kraken history -o wide --limit 1", "with uncommitted changes").await?;
     shell.says("kraken plan -f old-shallow", "not contain the uncommitted changes").await?;
     // Changes of its own do not let a checkout undo those of another, but it may undo its own.
+    shell.run("kraken apply -f old-shallow --allow-stale; kraken apply -f old").await?;
     shell.run("echo '{kind: profile, name: r}' > old-shallow/r.yaml").await?;
     shell.fails("kraken apply -f old-shallow", "vars/v of profile/p was changed since").await?;
     shell.run("sed -i s/5/6/ old/p.yaml; kraken apply -f old").await?;
@@ -65,7 +66,11 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     shell.says("kraken plan -f new", "would undo the change").await?;
     shell.fails("kraken apply -f new", "vars/v of profile/p was changed since").await?;
     shell.says("kraken apply -f new --allow-stale", "changed").await?;
-    shell.run("cp new/p.yaml .; kraken apply -f p.yaml --note plain").await?;
+    // Files of one commit may take turns.
+    shell.run("sed s/2/7/ new/p.yaml > new/v7.yaml; git -C new add .").await?;
+    shell.run("git -C new -c user.name=a -c user.email=a@example.org commit -qm 7").await?;
+    shell.run("for file in v7 p v7 p; do kraken apply -f new/$file.yaml || exit; done").await?;
+    shell.run("cp old/p.yaml .; kraken apply -f p.yaml --note plain").await?;
     assert!(!shell.run("kraken history -o wide --limit 1").await?.contains("git "));
     cluster.pass()
 }
