@@ -10,7 +10,6 @@ mod environment;
 pub(crate) mod level;
 mod load;
 mod place;
-pub(crate) mod targets;
 mod values;
 pub(crate) mod words;
 

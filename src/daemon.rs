@@ -42,10 +42,7 @@ use tracing_subscriber::EnvFilter;
 
 use self::upgrade::Upgrade;
 use crate::{
-    config::{
-        Config, ConfigError, Environment, LogFormat, Overrides, data_folder, level, load,
-        targets::with_moved_targets,
-    },
+    config::{Config, ConfigError, Environment, LogFormat, Overrides, data_folder, level, load},
     exit::{Exit, Failure},
     terminal::{console::Console, printable::guarded},
 };
@@ -93,6 +90,13 @@ impl Args {
         let config = load(self.config.as_deref(), overrides).map_err(misconfigured)?;
         config.name().map_err(misconfigured)?;
         level::filter(&config.log.level).map_err(Failure::usage)?;
+        // A trial would convert the data, which the previous binary could then not take back.
+        if kraken_raft::needs_rewrite(&config.node.data.join(server::RAFT_FOLDER)) {
+            return Err(Failure::failed(
+                "members of this release and of the running one cannot form a quorum; stop all \
+                 members, install the new binary and start them, as the page \"Upgrade\" describes",
+            ));
+        }
         agent::Modules::of(&config, plugins).map(drop)
     }
 
@@ -239,8 +243,7 @@ pub(crate) fn holder(data: &Path) -> Option<i32> {
 /// Sends the log to standard error.
 fn start_log(config: &Config) -> Result<(), Failure> {
     let level = level::filter(&config.log.level).map_err(Failure::usage)?;
-    let level =
-        EnvFilter::try_new(with_moved_targets(&format!("{QUIET},{level}"))).context("log.level")?;
+    let level = EnvFilter::try_new(format!("{QUIET},{level}")).context("log.level")?;
     let is_terminal = io::stderr().is_terminal();
     let log = tracing_subscriber::fmt()
         .with_env_filter(level)

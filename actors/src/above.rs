@@ -159,18 +159,14 @@ mod tests {
             revision: <_>::default(),
             uid: None,
             labels: Labels::new(),
-            takes_orders: true,
             cfg_epoch: Epoch::FIRST,
-            takes_views: true,
             declared: None,
             pace: Pace::NORMAL,
             installation: None,
             anchors: None,
             first_at: None,
-            takes_zstd: false,
-            takes_members: false,
             key: None,
-            level: None,
+            level: kraken_engine::store::LEVEL,
         };
         Below { hello, hops: 0 }
     }
@@ -184,11 +180,9 @@ mod tests {
             cluster: ClusterId::new(7),
             uid: None,
             hybrid_ms: 1,
-            takes_answers: true,
             spoken_ms: 0,
             cfg_epoch: Epoch::FIRST,
-            takes_beats: true,
-            takes_calls: true,
+            level: kraken_engine::store::LEVEL,
         })
     }
 

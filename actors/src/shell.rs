@@ -26,7 +26,6 @@ use kraken_engine::{
         shell::{ShellCall, ShellReply, ShellRequest},
         upgrade::{UpgradeRequest, UpgradeState},
     },
-    store::RESOURCE_LEVEL,
 };
 use tokio::{
     sync::oneshot,
@@ -78,10 +77,11 @@ struct Inner {
     started_at: Instant,
 }
 
-/// The connection of a child that takes requests.
+/// The connection of a child.
 struct Child {
     writer: FrameWriter,
-    level: u32,
+    /// Whether it is too old for any request but those of an upgrade.
+    is_outdated: bool,
     count: u64,
     waiting: BTreeMap<u64, oneshot::Sender<ShellReply>>,
 }
@@ -198,23 +198,18 @@ impl Shell {
             *lock(&self.0.forwarded_run_at) = Some(Instant::now());
         }
         let (sender, reply) = oneshot::channel();
-        let is_new = matches!(
-            call.request,
-            ShellRequest::Inspect(_)
-                | ShellRequest::Upgrade(_)
-                | ShellRequest::Status
-                | ShellRequest::PolledStatus
-        );
-        let understands = |child: &&mut Child| child.level >= RESOURCE_LEVEL || !is_new;
-        let registered =
-            lock(&self.0.children).get_mut(&connection).filter(understands).map(|child| {
+        let is_upgrade = matches!(call.request, ShellRequest::Upgrade(_));
+        let (writer, number) = match lock(&self.0.children).get_mut(&connection) {
+            None => return not_connected(),
+            Some(child) if child.is_outdated && !is_upgrade => {
+                return ShellReply::Unreachable(NEEDS_UPGRADE.to_owned());
+            }
+            Some(child) => {
                 child.count += 1;
                 child.waiting.retain(|_, it| !it.is_closed());
                 child.waiting.insert(child.count, sender);
                 (child.writer.clone(), child.count)
-            });
-        let Some((writer, number)) = registered else {
-            return ShellReply::Unreachable(NEEDS_UPGRADE.to_owned());
+            }
         };
         let frame = Frame::Shell(number, Box::new(ShellCall { hops: call.hops + 1, ..call }));
         let exchange = async {
@@ -224,9 +219,9 @@ impl Shell {
         timeout(REPLY_TIMEOUT, exchange).await.ok().flatten().unwrap_or(ShellReply::Lost)
     }
 
-    pub(crate) fn attach(&self, connection: Connection, level: u32, writer: FrameWriter) {
+    pub(crate) fn attach(&self, connection: Connection, is_outdated: bool, writer: FrameWriter) {
         lock(&self.0.children)
-            .insert(connection, Child { writer, level, count: 0, waiting: BTreeMap::new() });
+            .insert(connection, Child { writer, is_outdated, count: 0, waiting: BTreeMap::new() });
     }
 
     pub(crate) fn detach(&self, connection: Connection) {

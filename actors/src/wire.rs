@@ -4,11 +4,6 @@ mod compression;
 mod keepalive;
 mod writer;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
-
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use kraken_engine::fleet::sync::{self, FRAME_BYTES_MAX, FrameError, frame::Frame};
@@ -26,8 +21,6 @@ const ROOM_BYTES_MIN: usize = 64;
 /// The reading half of a connection.
 pub(crate) struct FrameReader {
     frames: FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>,
-    /// Whether the peer has shown that it reads compressed frames. The writer shares it.
-    takes_zstd: Arc<AtomicBool>,
 }
 
 /// A frame could not be read.
@@ -48,10 +41,8 @@ pub(crate) enum ReadError {
 pub(crate) fn split(stream: Stream) -> (FrameReader, FrameWriter) {
     let (read, write) = tokio::io::split(stream);
     let codec = LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_codec();
-    let (frames, takes_zstd) =
-        (FramedRead::with_capacity(read, codec, BUFFER_BYTES), Arc::default());
-    let writer = FrameWriter::start(write, Arc::clone(&takes_zstd));
-    (FrameReader { frames, takes_zstd }, writer)
+    let frames = FramedRead::with_capacity(read, codec, BUFFER_BYTES);
+    (FrameReader { frames }, FrameWriter::start(write))
 }
 
 impl FrameReader {
@@ -59,7 +50,7 @@ impl FrameReader {
     /// the connection. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<(Frame, u64)>, ReadError> {
         let Some(bytes) = self.next_encoded().await? else { return Ok(None) };
-        Ok(Some((self.decode(&bytes)?, bytes.len() as u64 + 4)))
+        Ok(Some((Self::decode(&bytes)?, bytes.len() as u64 + 4)))
     }
 
     /// The next frame as it was sent, for [`Self::decode`]. Cancel safe.
@@ -73,13 +64,9 @@ impl FrameReader {
         self.frames.next().await.transpose().map_err(ReadError::Connection)
     }
 
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Frame, ReadError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Frame, ReadError> {
         let plain = compression::is_compressed(bytes).then(|| compression::decompress(bytes));
         let plain = plain.transpose().map_err(ReadError::Compression)?;
-        let frame = sync::decode(plain.as_deref().unwrap_or(bytes)).map_err(ReadError::Frame)?;
-        if plain.is_some() || matches!(&frame, Frame::Hello(hello) if hello.takes_zstd) {
-            self.takes_zstd.store(true, Ordering::Relaxed);
-        }
-        Ok(frame)
+        sync::decode(plain.as_deref().unwrap_or(bytes)).map_err(ReadError::Frame)
     }
 }

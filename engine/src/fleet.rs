@@ -43,7 +43,6 @@ use crate::{
         deferral,
         dense::DenseMap,
         dsc::{Dsc, Observed, Sighting, Stamp},
-        guards,
         id::{Epoch, Name, Revision, Uid},
         object::Object,
         path::{Path, Pattern},
@@ -170,7 +169,7 @@ impl Fleet {
     /// touched. One that is older than what is held came late and is passed over: Cfg never goes
     /// back.
     pub fn set_object(&mut self, object: Arc<Object>) -> Touched {
-        let object = self.with_pause(guards::unguard(object));
+        let object = self.with_pause(object);
         let mut touched = Touched::default();
         let held = self.objects.get(&object.uid).cloned();
         if held.as_ref().is_some_and(|held| held.revision > object.revision) {

@@ -41,16 +41,3 @@ pub mod fleet;
 pub mod model;
 pub mod plan;
 pub mod store;
-
-// Where release 0.1.0 offered these: modules that were written for it go on compiling.
-#[doc(hidden)]
-pub use self::{
-    decide::{decider, machine},
-    fleet::{journal, order, route, sync},
-    model::{
-        command, dsc, event, id, installation, manifest, members, mutation, nearest, nodeset,
-        object, path, predicate, schema, selector, span, state, status, text, time, value,
-    },
-    plan::{catalog, check, graph, planner, presumed, singleton, view},
-    store::{history, policy},
-};

@@ -16,7 +16,6 @@ pub mod elf;
 pub mod event;
 pub mod expression;
 pub mod footprint;
-pub mod guards;
 pub mod id;
 pub mod inherit;
 pub mod installation;

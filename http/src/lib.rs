@@ -17,22 +17,9 @@ mod tests;
 mod v1;
 mod wire;
 
-pub use kraken_client::{self as client, oidc as provider};
-pub use kraken_manifest::{declaration, state_file, validation::Meaning};
-pub use kraken_outbound::download;
+pub use kraken_client as client;
 pub use kraken_provision::image::blobs;
-pub use kraken_types::{
-    json, time,
-    view::{
-        self,
-        machines::{BlobsView, ConsoleView, HeldView, ImageView},
-        plan::{
-            Checked, Declares, DryRun, Kind, Line, ObjectPlan, Outlook, Planned, WAVES_SHOWN_MAX,
-            WaveView,
-        },
-        write::{Warned, Written},
-    },
-};
+pub use kraken_types::view;
 pub use request::metrics::backup_metrics;
 
 pub use self::{

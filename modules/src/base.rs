@@ -38,7 +38,7 @@ mod boot;
 
 use kraken_engine::model::{
     boot::{FETCHED, PROBLEM, SERVER, STAGE},
-    link::LINK_PATH,
+    link::{LINK_PATH, OUTDATED_PATH},
     manifest::{Extension, Manifest, PathSpec, SeenBy, Type},
 };
 
@@ -62,6 +62,11 @@ pub fn base() -> Manifest {
                 .seen_by(SeenBy::Parent)
                 .doc("Whether the node's agent is attached."),
         )
+        .path(
+            PathSpec::fact(OUTDATED_PATH, Type::Bool)
+                .seen_by(SeenBy::Parent)
+                .doc("Set while its agent is too old to get changes."),
+        )
         .path(PathSpec::fact("/arch", Type::Text).doc("The architecture of the machine."))
         .path(PathSpec::fact("/platform", Type::Text).doc("The operating system of the machine."))
         .path(
@@ -78,6 +83,7 @@ pub fn base() -> Manifest {
         .extension(boot::records())
         .extension(boot::discoveries())
         .discovers(LINK_PATH)
+        .discovers(OUTDATED_PATH)
         .discovers(PHYS)
         .discovers(RUN)
         .discovers(DRAIN)

@@ -20,21 +20,20 @@ mod system;
 #[cfg(test)]
 mod tests;
 
-pub use kraken_engine::model::elf;
 use kraken_engine::model::{
     id::Name, manifest::NODE_KIND, path::Path, state::State, value::Value, workload::APPLICATION,
 };
 
-use self::platforms::kubernetes;
 pub use self::{
     base::base,
-    external::installer,
-    node::{exec, file, host, service, thermal},
     platforms::kubernetes::check_kubeconfig,
     plugins::Plugins,
     registry::{beside, builtin, on_request, with_system, workloads},
     runtime::tracker,
-    sim::ladder,
+};
+use self::{
+    node::{exec, file, service},
+    platforms::kubernetes,
 };
 
 /// Checks a value that is asked at a path and that its type takes, as the module will that carries

@@ -81,7 +81,7 @@ pub fn beside(ours: Vec<Factory>, theirs: Vec<Factory>) -> (Manifest, Vec<Factor
     (base, ours.chain(theirs).collect())
 }
 
-/// Adds the modules of feature level 3, except those whose name or paths another module has.
+/// Adds the operating system modules, except those whose name or paths another module has.
 pub fn with_system(mut factories: Vec<Factory>) -> Vec<Factory> {
     let others = factories.len();
     factories.extend(crate::system::factories());

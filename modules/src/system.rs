@@ -63,64 +63,35 @@ pub(crate) fn factories() -> Vec<Factory> {
             "Loads kernel modules, now and at each boot.",
             |_| KernelModules,
         ),
-        newer_factory(Edits::<Line>::declaration(), "Keeps lines in files.", Edits::<Line>::new),
-        newer_factory(
+        factory(Edits::<Line>::declaration(), "Keeps lines in files.", Edits::<Line>::new),
+        factory(
             Edits::<Block>::declaration(),
             "Keeps marked blocks of lines in files.",
             Edits::<Block>::new,
         ),
-        newer_factory(
-            Edits::<IniKey>::declaration(),
-            "Sets keys in INI files.",
-            Edits::<IniKey>::new,
-        ),
-        newer_factory(Downloads::declaration(), "Downloads files and archives.", Downloads::new),
-        newer_factory(Repositories::declaration(), "Adds sources for apt or dnf.", |kit| {
+        factory(Edits::<IniKey>::declaration(), "Sets keys in INI files.", Edits::<IniKey>::new),
+        factory(Downloads::declaration(), "Downloads files and archives.", Downloads::new),
+        factory(Repositories::declaration(), "Adds sources for apt or dnf.", |kit| {
             Repositories(kit.data.clone())
         }),
-        newer_factory(Hooks::declaration(), "Runs commands after other changes.", Hooks::new),
+        factory(Hooks::declaration(), "Runs commands after other changes.", Hooks::new),
         Factory::resource(
-            newer_manifest(Ansible::declaration(), "Runs Ansible's modules."),
+            manifest(Ansible::declaration(), "Runs Ansible's modules."),
             Ansible::new,
         ),
     ]
 }
 
 fn factory<R: Resource>(of: ResourceType, doc: &str, new: fn(&Kit) -> R) -> Factory {
+    Factory::resource(manifest(of, doc), move |_: NoConfig, kit| new(kit))
+}
+
+/// The manifest of a built-in type. By the name of its extension, it gives way to a user's module
+/// that has paths of the same name.
+fn manifest(of: ResourceType, doc: &str) -> Manifest {
     let mut manifest = of.manifest().doc(doc);
-    // By this name the module gives way to a user's, and agents of feature level 3 know it.
     SITE_EXTENSION.clone_into(&mut manifest.extensions[0].name);
-    keep_released_order(&mut manifest);
-    Factory::resource(manifest, move |_: NoConfig, kit| new(kit))
-}
-
-fn newer_factory<R: Resource>(of: ResourceType, doc: &str, new: fn(&Kit) -> R) -> Factory {
-    Factory::resource(newer_manifest(of, doc), move |_: NoConfig, kit| new(kit))
-}
-
-/// The manifest of a type that needs feature level 4. One path stays at level 3, by which the type
-/// gives way to a user's module that has paths of the same name.
-fn newer_manifest(of: ResourceType, doc: &str) -> Manifest {
-    let mut manifest = of.manifest().doc(doc);
-    if let [own, shared] = &mut manifest.extensions[..] {
-        SITE_EXTENSION.clone_into(&mut own.name);
-        shared.paths.splice(..0, own.paths.drain(1..));
-    }
     manifest
-}
-
-/// Lists the paths of feature level 3 as clients know them. Later ones need level 4.
-fn keep_released_order(manifest: &mut Manifest) {
-    const KEYS: &str = "after name path uid gid group groups comment home shell system \
-        authorizedKeys removeHome value device type options version enabled masked dropIns \
-        restartOn reloadOn released state spec drift error";
-    let rank = |path: &str| KEYS.split(' ').position(|it| path.split('/').nth(3) == Some(it));
-    let [own, shared] = &mut manifest.extensions[..] else { return };
-    shared.paths.extend(own.paths.extract_if(.., |it| rank(&it.path).is_none()));
-    own.paths.sort_by_key(|it| rank(&it.path));
-    for spec in &mut own.paths {
-        spec.digest_of.sort_by_key(|it| rank(it).unwrap_or(usize::MAX));
-    }
 }
 
 /// What the system calls a resource.

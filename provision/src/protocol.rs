@@ -31,8 +31,8 @@ pub struct Claim {
     pub image: String,
     /// The digest of its arguments.
     pub spec: String,
-    /// Whether the machine can use a [`Setup`] in place of the files alone.
-    pub wants_setup: bool,
+    /// The feature level of the image's release. One that is too old gets no [`Setup`].
+    pub level: u32,
 }
 
 /// Where the answer to a claim has the [`Setup`].

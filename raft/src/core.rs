@@ -4,6 +4,7 @@
 //! All but the wait for a proposal runs on the member's own runtime.
 
 mod abstain;
+mod admit;
 mod awake;
 mod batch;
 mod catch_up;
@@ -45,7 +46,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::propose::prepare;
-use self::{abstain::Abstention, awake::Awake, catch_up::CatchUp, limit::Limit, read::Rounds};
+use self::{
+    abstain::Abstention, admit::Admission, awake::Awake, catch_up::CatchUp, limit::Limit,
+    read::Rounds,
+};
 pub use self::{
     change::{MEMBERS_MAX, MembershipError},
     error::StartError,
@@ -64,7 +68,7 @@ use crate::{
     runtime::blocking_if,
     status::Status,
     transport::{Factory, Links, accept},
-    types::{Data, Peer, Types},
+    types::{Peer, Types},
 };
 
 /// The founder's id. The first entries are the membership and the leader's first one, so that no
@@ -107,6 +111,7 @@ pub(crate) struct Node {
     pub(crate) raft: Raft,
     /// Proposals for the log of this leader.
     appends: batch::Queue,
+    admission: Admission,
     /// Proposals for another leader.
     forwards: batch::Queue,
     log: Log,
@@ -369,25 +374,23 @@ impl Core {
             at: Millis::ZERO,
             command: Command::Found { cluster },
         };
-        let data = Data::encode(proposal).map_err(|error| unavailable(error.to_string()))?;
+        let data = prepare(proposal).map_err(|error| unavailable(error.to_string()))?;
         // Refused where an earlier attempt got as far as this, which is as good.
-        let founded = node.raft.client_write(data).await;
-        founded.map_err(|error| unavailable(error.to_string()))?;
+        self.propose(data).await.map_err(|error| unavailable(error.to_string()))?;
         let member = MemberId::new(node.member);
         self.set_identity(&Identity::new(cluster, member, Phase::Member))
     }
 
     async fn open_node(self: &Arc<Self>, identity: &Identity) -> Result<(), StartError> {
         let (cluster, member) = (identity.cluster.get(), identity.member.get());
-        let (log_folder, state_folder) = {
+        let [log_folder, state_folder, history, behind] = {
             let folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
             let closed = || StartError::Consensus("it was shut down".to_owned());
-            folder.as_ref().map(|it| (it.log(), it.state())).ok_or_else(closed)?
+            folder.as_ref().map(Folder::paths).ok_or_else(closed)?
         };
         let Options { retention, level: known, .. } = self.options;
-        let shelf = Shelf { folder: state_folder.join("history"), cluster, retention };
+        let shelf = Shelf { folder: history, cluster, retention };
         let segment_bytes = self.options.limits.segment_bytes;
-        let catch_up = CatchUp::open(log_folder.join("behind"));
         let site =
             Site { folder: log_folder, cluster, member, segment_bytes, disk: Disk::default() };
         let (fatal, may_begin) = (self.fatal.clone(), identity.phase != Phase::Member);
@@ -428,10 +431,11 @@ impl Core {
             snapshots,
             writer: Mutex::new(Some(writer)),
             appends,
+            admission: Admission::default(),
             forwards,
             leadership: Arc::clone(&self.leadership),
             resigned: AtomicU64::new(0),
-            catch_up,
+            catch_up: CatchUp::open(behind),
             changes: Changes::default(),
             notes: Mutex::default(),
             abstention,

@@ -8,10 +8,11 @@ use std::{
 
 use kraken_engine::model::id::{ClusterId, MemberId};
 use kraken_os::{atomic_file, private};
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with};
 use serde::{Deserialize, Serialize};
 
-const FORMAT: u32 = 1;
+/// In format 1, the log holds commands.
+const FORMAT: u32 = 2;
 
 /// A data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +27,15 @@ pub enum FolderError {
         path: PathBuf,
         /// The entry after which it was seen.
         index: String,
+    },
+    /// An earlier release has written it.
+    #[error(
+        "{path} has the format of an earlier release; start `kraken server` once to convert it, \
+         which needs no quorum"
+    )]
+    Outdated {
+        /// The folder.
+        path: PathBuf,
     },
     /// Another process has it open.
     #[error("data folder {path} is in use by another process; stop that one first")]
@@ -86,6 +96,11 @@ impl Identity {
     pub(crate) fn new(cluster: ClusterId, member: MemberId, phase: Phase) -> Self {
         Self { format: FORMAT, cluster, member, phase }
     }
+
+    /// Whether its folder has to be rewritten.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.format < FORMAT
+    }
 }
 
 /// An open data folder. Nobody else opens it until this is dropped.
@@ -102,6 +117,16 @@ impl Folder {
             private::create_folder(&path).map_err(io_error("create", &path))?;
         }
         Self::open_old(root)
+    }
+
+    /// Removes a folder with all that it has, and opens a new one.
+    pub(crate) fn create_empty(root: &Path) -> Result<Self, FolderError> {
+        match fs::remove_dir_all(root) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(io_error("clear", root)(error))
+            }
+            Ok(()) | Err(_) => Self::open(root),
+        }
     }
 
     /// Locks a folder that is there.
@@ -126,6 +151,21 @@ impl Folder {
         self.root.join("state")
     }
 
+    /// Where the history is.
+    pub(crate) fn history(&self) -> PathBuf {
+        self.state().join("history")
+    }
+
+    /// The file that exists while the member is catching up.
+    pub(crate) fn behind(&self) -> PathBuf {
+        self.log().join("behind")
+    }
+
+    /// Those four paths.
+    pub(crate) fn paths(&self) -> [PathBuf; 4] {
+        [self.log(), self.state(), self.history(), self.behind()]
+    }
+
     /// Removes everything, as long as this is nobody's: what was begun and not finished.
     pub(crate) fn clear(&self) -> Result<(), FolderError> {
         if self.identity()?.is_some() {
@@ -140,28 +180,19 @@ impl Folder {
 
     /// Who this member is, if it is one.
     pub(crate) fn identity(&self) -> Result<Option<Identity>, FolderError> {
-        let path = self.identity_path();
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(io_error("read", &path)(error)),
-        };
-        let damaged = |why| FolderError::Identity { path: path.clone(), why };
-        let (body, crc) =
-            bytes.split_last_chunk::<4>().ok_or_else(|| damaged("it is too short".to_owned()))?;
-        if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-            return Err(damaged("its checksum does not match".to_owned()));
-        }
-        let identity: Identity =
-            rmp_serde::from_slice(body).map_err(|error| damaged(error.to_string()))?;
-        if identity.format != FORMAT {
-            return Err(damaged(format!("format {}", identity.format)));
-        }
-        Ok(Some(identity))
+        read_identity(&self.root)
     }
 
     /// The same of a member that may go on.
     pub(crate) fn sound_identity(&self) -> Result<Option<Identity>, FolderError> {
+        match self.undiverged_identity()? {
+            Some(it) if it.is_outdated() => Err(FolderError::Outdated { path: self.root.clone() }),
+            identity => Ok(identity),
+        }
+    }
+
+    /// The same in any format that this release knows.
+    pub(crate) fn undiverged_identity(&self) -> Result<Option<Identity>, FolderError> {
         let path = self.diverged_path();
         match fs::read_to_string(&path) {
             Ok(index) => Err(FolderError::Diverged { path, index }),
@@ -184,17 +215,54 @@ impl Folder {
 
     /// Writes who this member is.
     pub(crate) fn set_identity(&self, identity: &Identity) -> Result<(), FolderError> {
-        let path = self.identity_path();
+        let path = identity_path(&self.root);
         let mut bytes = rmp_serde::to_vec_named(identity).map_err(|error| {
             FolderError::Identity { path: path.clone(), why: error.to_string() }
         })?;
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
         atomic_file::rewrite(&path, &bytes).map(drop).map_err(io_error("write", &path))
     }
+}
 
-    fn identity_path(&self) -> PathBuf {
-        self.root.join("raft").join("member")
+fn identity_path(root: &Path) -> PathBuf {
+    root.join("raft").join("member")
+}
+
+/// Who the member in a folder is, if it has one. This needs no lock.
+pub(crate) fn read_identity(root: &Path) -> Result<Option<Identity>, FolderError> {
+    let path = identity_path(root);
+    let bytes = match fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(io_error("read", &path)(error)),
+    };
+    let damaged = |why| FolderError::Identity { path: path.clone(), why };
+    let (body, crc) =
+        bytes.split_last_chunk::<4>().ok_or_else(|| damaged("it is too short".to_owned()))?;
+    if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
+        return Err(damaged("its checksum does not match".to_owned()));
     }
+    let identity: Identity =
+        rmp_serde::from_slice(body).map_err(|error| damaged(error.to_string()))?;
+    if identity.format > FORMAT {
+        return Err(damaged(format!("format {}", identity.format)));
+    }
+    Ok(Some(identity))
+}
+
+/// The path beside a folder whose name ends with a suffix.
+pub(crate) fn beside(data: &Path, suffix: &str) -> PathBuf {
+    let mut name = data.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Puts two folders in each other's place, both at once.
+pub(crate) fn exchange(data: &Path, other: &Path) -> Result<(), FolderError> {
+    renameat_with(CWD, other, CWD, data, RenameFlags::EXCHANGE)
+        .map_err(|error| io_error("exchange", data)(error.into()))?;
+    let synced = data.parent().map_or(Ok(()), atomic_file::sync_folder);
+    synced.map_err(io_error("sync the folder of", data))
 }
 
 pub(crate) fn io_error(what: &'static str, path: &Path) -> impl Fn(io::Error) -> FolderError {

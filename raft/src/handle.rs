@@ -29,7 +29,7 @@ use crate::{
     history::{HistoryError, Reading},
     options::Options,
     status::{Standings, Status, Which},
-    types::Data,
+    types::Proposed,
 };
 
 /// A member of the quorum. Cheap to clone; it runs on threads of its own, so that nothing that its
@@ -66,7 +66,7 @@ fn spawn_core(
 
 /// Waits on the caller's runtime, so that the member's own is woken once a batch. In a box for the
 /// same reason as [`spawn_core`].
-fn propose(core: &Core, data: Data) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+fn propose(core: &Core, data: Proposed) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
     Box::pin(core.propose(data))
 }
 

@@ -27,10 +27,7 @@ use std::{
 
 use kraken_engine::{
     model::id::Revision,
-    store::{
-        Commit,
-        history::{Changed, Record},
-    },
+    store::{Commit, history::Record},
 };
 use tokio::sync::oneshot;
 
@@ -91,6 +88,11 @@ pub struct Reading {
 }
 
 impl Reading {
+    /// The revision that the records follow.
+    pub fn after(&self) -> Revision {
+        self.after
+    }
+
     /// Hands over the records after the revision that was asked for, oldest first, until told to
     /// stop. Reads files: not to be called where waiting for a disk is not allowed.
     pub fn each(&self, mut see: impl FnMut(Record) -> ControlFlow<()>) -> Result<(), HistoryError> {
@@ -198,18 +200,6 @@ impl Drop for History {
     }
 }
 
-fn record_of(commit: &Commit) -> Record {
-    Record {
-        revision: commit.revision,
-        at: commit.at,
-        author: commit.author.clone(),
-        by: commit.by.clone(),
-        note: commit.note.clone(),
-        undone: commit.undone.clone(),
-        changes: commit.changes.iter().map(Changed::of).collect(),
-    }
-}
-
 struct Keeper {
     files: Files,
     in_trouble: bool,
@@ -233,7 +223,7 @@ impl Keeper {
     fn take(&mut self, job: Job) {
         match job {
             Job::Write(commit) => {
-                let written = self.files.append(&record_of(&commit));
+                let written = self.files.append(&Record::of(&commit));
                 // What was only taken into memory does not say that the disk takes it again.
                 if written.is_err() {
                     self.judge(written);

@@ -1,5 +1,5 @@
 //! The replicated Cfg under the engine: a quorum of members that agree on one sequence of
-//! proposals, and a [`Store`](kraken_engine::store::Store) on each that has applied them.
+//! effects, and a [`Store`](kraken_engine::store::Store) on each that has applied them.
 //!
 //! openraft does the consensus and is hidden behind [`Handle`]: no type of it is in this crate's
 //! interface, so that it can be replaced and is compiled here only. The log, the snapshots and the
@@ -19,6 +19,7 @@ mod log;
 mod machine;
 mod options;
 mod recover;
+mod rewrite;
 mod runtime;
 mod status;
 mod transport;
@@ -49,5 +50,6 @@ pub use self::{
         Timers,
     },
     recover::{Recovered, other_members, recover},
+    rewrite::{Converter, KEPT_SUFFIX, needs_rewrite, rewrite},
     status::{Member, Role, Standing, Standings, Status, Which},
 };

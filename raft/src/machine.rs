@@ -17,12 +17,10 @@ use std::{
 use futures_util::{Stream, TryStreamExt};
 use kraken_engine::{
     model::{
-        command::{Command, Outcome},
         id::{Revision, Term},
-        object::Object,
         time::Millis,
     },
-    store::{Change, Commit, LEVEL, Store, history::Undone},
+    store::{ApplyError, Commit, LEVEL, Store},
 };
 use kraken_tls::Tls;
 use openraft::{
@@ -43,7 +41,7 @@ use crate::{
     history::History,
     log::Log,
     options::CHECK_ENTRIES,
-    runtime::{blocking_if, locked},
+    runtime::{QUICK_BYTES_MAX, blocking_if, locked},
     types::{Answer, Data, Entry, LogId, Payload, SnapshotMeta, StoredMembership, Types},
 };
 
@@ -99,9 +97,11 @@ impl Shared {
     /// Has this member alone hold something else from now on.
     #[cfg(test)]
     pub(crate) fn spoil(&self) {
+        use kraken_engine::model::command::{Command, Proposal, Targets};
+
         let mut held = self.held.write().unwrap();
-        let command = Command::Freeze { targets: kraken_engine::model::command::Targets::All };
-        let proposal = kraken_engine::model::command::Proposal {
+        let command = Command::Freeze { targets: Targets::All };
+        let proposal = Proposal {
             request: None,
             by: None,
             author: "nobody".to_owned(),
@@ -109,7 +109,7 @@ impl Shared {
             command,
         };
         let revision = held.store.revision();
-        held.store.apply(revision, Term::new(1), &proposal);
+        held.store.admit(revision, Term::new(1), &proposal);
     }
 
     fn read(&self) -> Option<RwLockReadGuard<'_, Held>> {
@@ -197,43 +197,54 @@ impl Shared {
     }
 
     fn apply(&self, entry: Entry) -> io::Result<Answer> {
-        let index = entry.log_id().index;
-        let answer = self.apply_one(entry)?;
-        if self.checks.is_due(index) {
+        let id = entry.log_id();
+        // Members also compare their data in each new term, and so at once after a migration.
+        let is_checked = self.checks.is_due(id.index) || matches!(entry.payload, Payload::Blank);
+        let answer = match entry.payload {
+            Payload::Blank => {
+                self.write_for(id)?.store.begin_term(Revision::new(id.index));
+                Answer::Applied
+            }
+            Payload::Membership(membership) => {
+                self.write_for(id)?.membership = StoredMembership::new(Some(id), membership);
+                Answer::Applied
+            }
+            Payload::Normal(data) => self.apply_effect(id, &data)?,
+        };
+        if is_checked {
             let held = self.read().ok_or_else(poisoned)?;
-            self.checks.note(index, &held.store);
+            self.checks.note(id.index, &held.store);
         }
         Ok(answer)
     }
 
-    fn apply_one(&self, entry: Entry) -> io::Result<Answer> {
-        let id = entry.log_id();
+    /// Locks the store to apply an entry.
+    fn write_for(&self, id: LogId) -> io::Result<RwLockWriteGuard<'_, Held>> {
         let mut held = self.write()?;
         held.applied = Some(id);
-        let answer = match entry.payload {
-            Payload::Blank => Answer(None),
-            Payload::Membership(membership) => {
-                held.membership = StoredMembership::new(Some(id), membership);
-                Answer(None)
+        Ok(held)
+    }
+
+    fn apply_effect(&self, id: LogId, data: &Data) -> io::Result<Answer> {
+        let (since, is_large) = (Instant::now(), data.bytes().len() > QUICK_BYTES_MAX);
+        let effect = blocking_if(is_large, || data.effect()).map_err(|it| unusable(id, it))?;
+        let answer = blocking_if(is_large || !effect.is_quick(), || {
+            let mut held = self.write_for(id)?;
+            let commit = match held.store.apply(Term::new(*id.leader_id), &effect) {
+                Ok(commit) => commit,
+                Err(ApplyError::Outdated) => return Ok(Answer::Skipped),
+                Err(error) => return Err(unusable(id, error)),
+            };
+            self.check_level(&held.store)?;
+            self.tls.follow(held.store.security());
+            drop(held);
+            if let Some(commit) = commit {
+                self.publish(Arc::new(commit));
             }
-            Payload::Normal(data) => {
-                let (proposal, since) = (data.proposal(), Instant::now());
-                let (index, term) = (Revision::new(id.index), Term::new(*id.leader_id));
-                let applied = held.store.apply(index, term, proposal);
-                self.check_level(&held.store)?;
-                self.tls.follow(held.store.security());
-                let enforced = held.store.enforced_changes(&applied.changes);
-                let revision = held.store.revision();
-                drop(held);
-                self.checks.changed(&applied.changes);
-                if matches!(applied.outcome, Outcome::Applied { .. }) {
-                    self.tell(revision, &data, (applied.changes, enforced), applied.declared);
-                }
-                self.growth.add(data.bytes().len(), since.elapsed());
-                Answer(Some(applied.outcome))
-            }
-        };
-        Ok(answer)
+            Ok(Answer::Applied)
+        });
+        self.growth.add(data.bytes().len(), since.elapsed());
+        answer
     }
 
     /// Whether this member can go on with what it holds.
@@ -247,62 +258,13 @@ impl Shared {
         )))
     }
 
-    fn tell(
-        &self,
-        revision: Revision,
-        data: &Data,
-        (changes, enforced): (Vec<Change>, Vec<Arc<Object>>),
-        declared: bool,
-    ) {
-        let proposal = data.proposal();
-        let note = match &proposal.command {
-            Command::Txn(txn) => txn.note.clone(),
-            Command::Packed(packed) => packed.txn.note.clone(),
-            Command::Mark | Command::Raise { .. } => return,
-            Command::Secure(_) | Command::RetryRollout { .. } | Command::Pause { .. }
-                if changes.is_empty() =>
-            {
-                return;
-            }
-            Command::Pause { is_paused, .. } => {
-                Some(format!("{} a rollout", if *is_paused { "pauses" } else { "resumes" }))
-            }
-            Command::ConfirmRestore => Some("confirms the restore".to_owned()),
-            Command::Secure(operation) => {
-                operation.written_secret().map(|it| format!("sets the secret {it}"))
-            }
-            Command::Found { .. }
-            | Command::Declare { .. }
-            | Command::Freeze { .. }
-            | Command::Thaw { .. }
-            | Command::OpenIntents { .. }
-            | Command::CloseIntents { .. }
-            | Command::Retry { .. }
-            | Command::RetryRollout { .. }
-            | Command::Add { .. }
-            | Command::Install(_)
-            | Command::Withdraw { .. }
-            | Command::Advance(_)
-            | Command::Steer(_)
-            | Command::Decide { .. } => None,
-        };
-        let entry = Arc::new(Commit {
-            revision,
-            author: proposal.author.clone(),
-            by: proposal.by.as_ref().map(|by| by.subject.clone()),
-            at: proposal.at,
-            enforced,
-            note,
-            undone: Undone::of(&proposal.command),
-            changes,
-            declared,
-            reset: false,
-        });
+    fn publish(&self, commit: Arc<Commit>) {
+        self.checks.changed(&commit.changes);
         if let Some(history) = self.history.get() {
-            history.write(&entry);
+            history.write(&commit);
         }
         // Without subscribers nobody has to know.
-        drop(self.events.send(entry));
+        drop(self.events.send(commit));
     }
 
     fn replace(&self, meta: &SnapshotMeta, store: Store) -> io::Result<()> {
@@ -333,6 +295,13 @@ impl Shared {
 
 fn next_index(applied: Option<LogId>) -> u64 {
     applied.map_or(0, |id| id.index + 1)
+}
+
+fn unusable(id: LogId, why: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!(
+        "entry {} cannot be applied ({why}); run `kraken setup server --rejoin` on this member",
+        id.index
+    ))
 }
 
 fn poisoned() -> io::Error {
@@ -376,8 +345,7 @@ impl RaftStateMachine<Types> for Machine {
     {
         let mut since = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
-            let is_long = matches!(&entry.payload, Payload::Normal(data) if data.may_take_long());
-            let answer = blocking_if(is_long, || self.shared.apply(entry))?;
+            let answer = self.shared.apply(entry)?;
             if let Some(responder) = responder {
                 responder.send(answer);
             }

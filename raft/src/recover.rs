@@ -11,8 +11,6 @@ use kraken_engine::{
     model::id::{ClusterId, Epoch, Revision},
     store::Store,
 };
-use kraken_os::atomic_file::sync_folder;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::{
     core::{
@@ -21,7 +19,7 @@ use crate::{
     },
     disk::Disk,
     fatal::Fatal,
-    folder::{Folder, FolderError, Phase, io_error},
+    folder::{Folder, Phase, beside, exchange},
     log::{Log, Site},
     machine::{Shared, Snapshots},
     options::SEGMENT_BYTES,
@@ -58,8 +56,9 @@ pub async fn recover(data: &Path) -> Result<Recovered, StartError> {
 
     // Where the old folder will be, the new one is made: as long as this epoch is the one in use,
     // nothing else can be there but what an earlier attempt left.
-    let kept = beside(data, old);
-    let begun = begin(&kept, Genesis { store, index, term, peer }).await?;
+    let kept = beside(data, &format!(".epoch-{old}"));
+    let genesis = Genesis { store, index, term, peer };
+    let (_, begun) = genesis::begin(&Folder::create_empty(&kept)?, SEGMENT_BYTES, genesis).await?;
     exchange(data, &kept)?;
     let genesis::Begun { epoch, revision } = begun;
     Ok(Recovered { cluster, epoch, held: Revision::new(index), revision, objects, kept })
@@ -94,29 +93,4 @@ async fn replay(data: &Path) -> Result<(u64, (Store, LogId, StoredMembership)), 
     replayed?;
     let held = shared.held_last().ok_or_else(|| StartError::Nobody { path: data.to_owned() })?;
     Ok((member, held))
-}
-
-async fn begin(folder: &Path, genesis: Genesis) -> Result<genesis::Begun, StartError> {
-    match std::fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(io_error("clear", folder)(error).into());
-        }
-        Ok(()) | Err(_) => {}
-    }
-    let folder = Folder::open(folder)?;
-    Ok(genesis::begin(&folder, SEGMENT_BYTES, genesis).await?.1)
-}
-
-/// The folder beside another one in which what it held in an epoch is kept.
-fn beside(data: &Path, epoch: Epoch) -> PathBuf {
-    let mut name = data.as_os_str().to_owned();
-    name.push(format!(".epoch-{epoch}"));
-    name.into()
-}
-
-/// Puts two folders in each other's place, both at once.
-fn exchange(data: &Path, other: &Path) -> Result<(), FolderError> {
-    renameat_with(CWD, other, CWD, data, RenameFlags::EXCHANGE)
-        .map_err(|error| io_error("exchange", data)(error.into()))?;
-    data.parent().map_or(Ok(()), sync_folder).map_err(io_error("sync the folder of", data))
 }

@@ -5,13 +5,13 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use kraken_engine::{
-    model::command::{Command, Op, Outcome, Proposal, Target},
-    store::{LEVEL_FIRST, concerns_others, is_level_first, level_first},
+    model::command::{Command, Op, Proposal, Target},
+    store::{Effect, Mismatch, concerns_others, level_first},
 };
 use openraft::{impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::{codec::encode, runtime::QUICK_BYTES_MAX};
+use crate::runtime::QUICK_BYTES_MAX;
 
 openraft::declare_raft_types!(
     /// Standard Raft: at most one leader a term, so that a term alone is a fence.
@@ -55,30 +55,36 @@ pub(crate) struct Peer {
     pub(crate) level: u32,
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
+fn is_level_first(level: &u32) -> bool {
+    *level == level_first()
+}
+
 impl Default for Peer {
     fn default() -> Self {
         let nothing = String::new;
         let (name, address, http, sync) = (nothing(), nothing(), nothing(), nothing());
-        Self { name, address, http, sync, level: LEVEL_FIRST }
+        Self { name, address, http, sync, level: level_first() }
     }
 }
 
-/// A proposal as it stands in the log: encoded once where it is proposed, decoded once a replica.
+/// A proposal on its way to the leader, with its encoding.
 #[derive(Clone)]
-pub(crate) struct Data {
+pub(crate) struct Proposed {
     bytes: Bytes,
     proposal: Arc<Proposal>,
 }
 
-impl Data {
+impl Proposed {
     /// A proposal with its encoding.
     pub(crate) fn new(bytes: Bytes, proposal: Proposal) -> Self {
         Self { bytes, proposal: Arc::new(proposal) }
     }
 
     /// Encodes a proposal.
+    #[cfg(test)]
     pub(crate) fn encode(proposal: Proposal) -> Result<Self, rmp_serde::encode::Error> {
-        Ok(Self::new(encode(&proposal)?, proposal))
+        Ok(Self::new(crate::codec::encode(&proposal)?, proposal))
     }
 
     /// Decodes a proposal and keeps its bytes.
@@ -92,7 +98,7 @@ impl Data {
         &self.bytes
     }
 
-    /// Whether to apply it may take long: it is large, or may concern objects that it does not
+    /// Whether to admit it may take long: it is large, or may concern objects that it does not
     /// name.
     pub(crate) fn may_take_long(&self) -> bool {
         let is_narrow = |op: &Op| match op {
@@ -111,6 +117,58 @@ impl Data {
     }
 }
 
+impl fmt::Debug for Proposed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes by {}", self.bytes.len(), self.proposal.author)
+    }
+}
+
+impl Serialize for Proposed {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.bytes)
+    }
+}
+
+impl<'de> Deserialize<'de> for Proposed {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = serde_bytes::ByteBuf::deserialize(deserializer)?;
+        Self::decode(bytes.into_vec().into()).map_err(de::Error::custom)
+    }
+}
+
+/// An effect as it stands in the log: encoded once by the leader, decoded once by each follower.
+#[derive(Clone)]
+pub(crate) struct Data {
+    bytes: Bytes,
+    /// `None` if it was read from disk, which is mostly to send it.
+    effect: Option<Arc<Effect>>,
+}
+
+impl Data {
+    /// An effect with its encoding.
+    pub(crate) fn new(bytes: Bytes, effect: Effect) -> Self {
+        Self { bytes, effect: Some(Arc::new(effect)) }
+    }
+
+    /// Encodes an effect.
+    pub(crate) fn of(effect: Effect) -> Self {
+        Self::new(effect.encode().into(), effect)
+    }
+
+    /// The bytes of an entry on disk.
+    pub(crate) fn stored(bytes: Bytes) -> Self {
+        Self { bytes, effect: None }
+    }
+
+    pub(crate) fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    pub(crate) fn effect(&self) -> Result<Arc<Effect>, Mismatch> {
+        self.effect.clone().map_or_else(|| Effect::decode(&self.bytes).map(Arc::new), Ok)
+    }
+}
+
 impl PartialEq for Data {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes
@@ -119,7 +177,7 @@ impl PartialEq for Data {
 
 impl fmt::Debug for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes by {}", self.bytes.len(), self.proposal.author)
+        write!(f, "an effect of {} bytes", self.bytes.len())
     }
 }
 
@@ -136,12 +194,18 @@ impl Serialize for Data {
 }
 
 impl<'de> Deserialize<'de> for Data {
+    /// An entry that cannot be decoded is refused here, before it is in the log.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes = serde_bytes::ByteBuf::deserialize(deserializer)?;
-        Self::decode(bytes.into_vec().into()).map_err(de::Error::custom)
+        let effect = Effect::decode(&bytes).map_err(de::Error::custom)?;
+        Ok(Self::new(bytes.into_vec().into(), effect))
     }
 }
 
-/// What apply answers: the outcome of a proposal, nothing for Raft's own entries.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Answer(pub(crate) Option<Outcome>);
+/// What has become of an entry.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Applied,
+    /// Its effect was computed from a write that is not in the log.
+    Skipped,
+}

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Context as _, Result};
 use kraken_actors::registrar::IDENTITY_FOLDER;
 use kraken_engine::model::{
-    boot::HOST_KEY_SECRET, guards::unguarded, id::Name, path::Path, security::Class, value::Value,
+    boot::HOST_KEY_SECRET, id::Name, path::Path, security::Class, value::Value,
 };
 use kraken_modules::{
     boot::{self, Sources},
@@ -100,7 +100,6 @@ impl Agent for BuiltInAgent<'_> {
     }
 
     fn prepare(&self, arguments: &Arguments, Setup { cfg, nodes }: Setup) -> Result<Prepared> {
-        let cfg = unguarded(&cfg).unwrap_or(cfg);
         let config = agent_config(arguments)?;
         let (name, data) =
             (config.name().context("kraken.node")?, config.node.data.join(MODULES_FOLDER));

@@ -86,10 +86,12 @@ pub(super) fn tighten(data: &Path) {
     }
 }
 
-/// Also true for the leftover of an interrupted write, and for the log from before a recovery.
+/// Also true for the leftover of an interrupted write, and for the log from before a recovery
+/// or an upgrade.
 fn holds_private_data(path: &Path) -> bool {
     let name = name(path);
-    PRIVATE.contains(&name.trim_end_matches(".tmp")) || name.starts_with("raft.epoch-")
+    let plain = name.trim_end_matches(".tmp").trim_end_matches(kraken_raft::KEPT_SUFFIX);
+    PRIVATE.contains(&plain) || name.starts_with("raft.epoch-")
 }
 
 fn name(path: &Path) -> &str {

@@ -268,6 +268,7 @@ async fn until_the_end(
 async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result<Handle, Failure> {
     let Config { node, http, raft, sync, .. } = &daemon.config;
     let data = node.data.join(RAFT_FOLDER);
+    kraken_migration::migrate(&data).await.context("cannot start Raft")?;
     let mut options = kraken_raft::Options::new(data, raft.listener.listen, daemon.name.clone());
     options.advertise.clone_from(&raft.listener.advertise);
     options.peers = peers::known(&daemon.config.cluster.join, &node.data);

@@ -318,14 +318,8 @@ pub(crate) async fn effective_nodes<'a>(
     };
     let (mut states, mut next) = (BTreeMap::new(), Some(String::new()));
     while let Some(from) = next {
-        let page: List<ObjectView> = match client
-            .raw_get(&format!("/v1/nodes?view=effective&fields={}{filter}{from}", fields.join(",")))
-            .await
-        {
-            // A member of an earlier release has no profiles.
-            Err(error) if error.code() == Some("bad_query") => return Ok(found),
-            page => page?.json()?,
-        };
+        let url = format!("/v1/nodes?view=effective&fields={}{filter}{from}", fields.join(","));
+        let page: List<ObjectView> = client.raw_get(&url).await?.json()?;
         next = page.r#continue.map(|it| format!("&continue={}", encode(&it)));
         states.extend(page.items.into_iter().map(|it| (it.uid, it.state)));
     }

@@ -121,7 +121,8 @@ async fn a_token_is_spent_once_among_all_members_and_a_frozen_node_boots_what_it
     let issued = edge.client().get("bootrecord", "c1").await?.revision.to_string();
 
     let claim = async |member: &str, nonce: &str| {
-        let claim = json!({ "token": token, "nonce": nonce, "image": "a-1", "spec": spec });
+        let mut claim = json!({ "token": token, "nonce": nonce, "image": "a-1", "spec": spec });
+        claim["level"] = kraken_engine::store::LEVEL.into();
         anyhow::Ok(
             rack.client(member)?
                 .raw_post(&format!("/boot/{MAC}/claim"), &claim)
@@ -134,8 +135,9 @@ async fn a_token_is_spent_once_among_all_members_and_a_frozen_node_boots_what_it
         rack.client("m1")?.raw_post(&format!("/boot/{MAC}/claim"), &forged).await.unwrap_err();
     assert!(refusal.to_string().contains("attest.command failed"), "{refusal}");
     let claims: [_; 3] = tokio::join!(claim("m1", "1"), claim("m2", "2"), claim("m3", "3")).into();
-    let granted: Vec<Json> = claims.into_iter().flatten().map(|it| it["files"].clone()).collect();
-    assert_eq!(granted, [json!({ "key": { "state": "PRESENT", "content": "hush" } })]);
+    let content = |it: Json| it["setup"]["cfg"]["/files/key/content"].clone();
+    let granted: Vec<Json> = claims.into_iter().flatten().map(content).collect();
+    assert_eq!(granted, ["hush"]);
     cli.run(&["rollback", &issued, "--all"]).await?;
     assert!(claim("m1", "4").await.unwrap_err().to_string().contains("it was used before"));
 

@@ -1,9 +1,9 @@
 //! What earlier releases left behind: their folders open whole, their backups are restored, and
-//! what was written for them goes on working: clients, scripts, options and modules.
+//! what was written for them goes on working: clients, scripts and options.
 //!
 //! `kraken-keep` makes a folder below `releases/` of the program of a release.
 
-use std::{fs, os::unix::fs::symlink, path::Path};
+use std::{fs, os::unix::fs::symlink, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use kraken_testkit::{
@@ -20,6 +20,8 @@ use crate::{
     KRAKEN,
     manifests::{CONVERGED_MAX, web},
 };
+
+const LATEST: &str = "38c28c45";
 
 fn releases() -> Result<Vec<Release>> {
     Release::all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/releases"))
@@ -42,6 +44,38 @@ async fn folders_of_earlier_releases_open_whole_and_their_clients_go_on() -> Res
         cluster.pass()?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_that_is_killed_is_repeated_and_keeps_the_old_folder() -> Result<()> {
+    if !needs("root", is_root())? {
+        return Ok(());
+    }
+    let release = releases()?.into_iter().find(|it| it.commit() == LATEST).context("no release")?;
+    let place = tempfile::tempdir()?;
+    let _sweep = Sweep::of(place.path());
+    let mut cluster = release.prepare(KRAKEN, place.path())?;
+    let (data, identity) = (cluster.data("m1")?, "raft/member");
+    let (before, kept) = (fs::read(data.join("raft").join(identity))?, "raft.before-upgrade");
+    for pause_ms in [0, 20, 100, 300, 1_000] {
+        cluster.start_node("m1")?;
+        let begins = async {
+            while !data.join(kept).exists() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, begins).await?;
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        cluster.kill9("m1")?;
+    }
+    for node in ["m1", "m2", "m3", "n1"] {
+        cluster.start_node(node)?;
+    }
+    cluster.ready().await?;
+    let differences = release.differences(&cluster.edge_of("m1")?).await?;
+    ensure!(differences.is_empty(), "{differences:#?}");
+    assert_eq!(fs::read(data.join(kept).join(identity))?, before);
+    cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,82 +108,90 @@ fn verbs_and_options_of_earlier_releases_are_there() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binaries of earlier releases: run tests/upgrade"]
-async fn wait_does_not_accept_the_status_of_an_older_agent_before_its_restart() -> Result<()> {
-    let release = releases()?.into_iter().find(|it| it.commit() == "f904faa");
-    let (old, directory) = (release.context("no f904faa")?.binary()?, tempfile::tempdir()?);
-    let link = directory.path().join("kraken");
-    symlink(KRAKEN, &link)?;
-    let mut cluster = TestCluster::start(&link.to_string_lossy(), &Shape::of(1, 1)).await?;
-    cluster.terminate("n1", PATIENCE).await?;
-    fs::remove_file(&link)?;
-    symlink(old, &link)?;
-    cluster.distrust_local_users("n1")?;
-    cluster.start_node("n1")?;
-    crate::healing::restart_without_files(&mut cluster).await?;
-    cluster.pass()
+/// A profile for both agents with a file, and a service that runs a command.
+fn profile(content: &str, command: &str) -> String {
+    let service = format!("{{state: RUN, command: {command}, args: ['100000']}}");
+    let node =
+        format!("{{files: {{issue: {{content: {content}}}}}, services: {{app: {service}}}}}");
+    format!("{{kind: profile, name: app, cfg: {{selector: tier=app, node: {node}}}}}")
+}
+
+/// Leaves one agent as the failed canary of a change, and the other one held.
+async fn stop_a_rollout(cluster: &TestCluster) -> Result<()> {
+    let (edge, shell) = (cluster.edge()?, cluster.shell()?);
+    shell.run("kraken label 'n[1-2]' tier=app").await?;
+    edge.apply(&profile("good", "sleep")).await?;
+    shell.run("kraken wait 'n[1-2]' --timeout 2m").await?;
+    edge.apply("{kind: policy, name: app, cfg: {selector: tier=app, scope: all, canary: 1 10m}}")
+        .await?;
+    edge.apply(&profile("bad", "/no/such/program")).await?;
+    shell.soon("kraken rollout status app || true", "Stopped").await
+}
+
+/// The contents of the profile's file on both agents.
+fn contents(cluster: &TestCluster) -> Result<[Option<String>; 2]> {
+    let folders = [cluster.data("n1")?, cluster.data("n2")?];
+    Ok(folders.map(|it| fs::read_to_string(it.join("modules/file/files/issue")).ok()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries of earlier releases: run tests/upgrade"]
-async fn members_of_two_releases_form_one_quorum() -> Result<()> {
-    for release in releases()? {
-        let (old, directory) = (release.binary()?, tempfile::tempdir()?);
-        let (old, new) = (old.as_path(), Path::new(KRAKEN));
+async fn a_fleet_killed_under_load_is_upgraded_and_its_services_keep_running() -> Result<()> {
+    let only = std::env::var("RELEASE").ok();
+    for release in releases()?.iter().filter(|it| only.as_deref().is_none_or(|x| x == it.commit()))
+    {
+        let (directory, is_latest) = (tempfile::tempdir()?, release.commit() == LATEST);
         let link = directory.path().join("kraken");
-        symlink(old, &link)?;
-        // With so short a log, a member that was stopped needs a snapshot.
-        let shape = Shape {
-            raft: "snapshot_entries = 20\nkeep_entries = 5\nsegment_bytes = 4096\n".to_owned(),
-            ..Shape::of(3, 1)
-        };
+        symlink(release.binary()?, &link)?;
+        // The members take their snapshots at different entries.
+        let shape = Shape { raft: "snapshot_entries = 70\n".to_owned(), ..Shape::of(3, 2) };
         let mut cluster = TestCluster::start(&link.to_string_lossy(), &shape).await?;
-        cluster.edge()?.apply(&web("n1")).await?;
-        cluster.converged(&["n1"], PATIENCE).await?;
-        let (services, writers) =
-            (cluster.services().await?, Writers::start(2, |_| cluster.edge())?);
-        // An agent of feature level 4 lacks nothing that the scenarios would ask of it.
-        let lacks_features = release.commit() != "38c28c45";
-        // Each release leads while a member of the other one catches up.
-        for (leader, node, binary) in [
-            ("m2", "m1", new),
-            ("m1", "m2", old),
-            ("m3", "m2", new),
-            ("m1", "m3", new),
-            ("m3", "n1", new),
-        ] {
-            if node == "n1" && lacks_features {
-                let is_level_3 = release.commit() == "f904faa";
-                let scenario = if is_level_3 { "level_3_agent" } else { "old_agent" };
-                crate::site::scenario(&cluster, scenario).await?;
-            }
-            cluster.cli().hand_lead_to(leader).await?;
-            cluster.terminate(node, PATIENCE).await?;
-            writers.progress(400, PATIENCE).await?;
-            fs::remove_file(&link)?;
-            symlink(binary, &link)?;
-            cluster.start_node(node)?;
-            cluster.ready().await?;
+        let shell = cluster.shell()?;
+        cluster.edge()?.apply(&web("n[1-2]")).await?;
+        cluster.converged(&["n1", "n2"], PATIENCE).await?;
+        if is_latest {
+            shell.fails(&format!("kraken upgrade {KRAKEN} --yes"), "cannot form a quorum").await?;
         }
-        if lacks_features {
-            crate::site::scenario(&cluster, "upgraded_agent").await?;
+        let has_rollouts = is_latest || release.commit() == "f904faa";
+        if has_rollouts {
+            stop_a_rollout(&cluster).await?;
         }
-        assert_eq!(writers.lost(), 0, "{release:?}");
+        let before = (cluster.services().await?, contents(&cluster)?);
+        let writers = Writers::start(4, |_| cluster.edge())?;
+        writers.progress(200, PATIENCE).await?;
+        for member in cluster.members() {
+            cluster.kill9(&member)?;
+        }
+        fs::remove_file(&link)?;
+        symlink(KRAKEN, &link)?;
+        for member in cluster.members() {
+            cluster.start_node(&member)?;
+        }
+        writers.progress(200, PATIENCE).await?;
         let history = writers.stop().await?;
         for member in cluster.members() {
             history.check(&registers(&cluster.edge_of(&member)?, "linearizable").await?)?;
         }
-        cluster.converged(&["n1"], PATIENCE).await?;
-        assert_eq!(cluster.services().await?, services, "{release:?}: a service was restarted");
-        if release.commit() == "f904faa" {
-            for node in ["n1", "m1", "m2", "m3"] {
-                cluster.terminate(node, PATIENCE).await?;
+        if is_latest {
+            cluster.linked(&["n1", "n2"], "UP", PATIENCE).await?;
+            shell.says(&format!("kraken upgrade {KRAKEN} --bake 1s"), "upgraded: n2").await?;
+        } else {
+            for agent in cluster.leaves() {
+                cluster.terminate(&agent, PATIENCE).await?;
+                cluster.start_node(&agent)?;
             }
-            fs::remove_file(&link)?;
-            symlink(old, &link)?;
-            cluster.start_node("n1")?;
-            crate::site::scenario(&cluster, "downgraded_agent").await?;
+        }
+        cluster.ready().await?;
+        wait_until("the nodes run what they did", PATIENCE, async || {
+            let after = (cluster.services().await?, contents(&cluster)?);
+            ensure!(after == before, "{release:?}: {after:?} instead of {before:?}");
+            Ok(())
+        })
+        .await?;
+        if has_rollouts {
+            shell.soon("kraken rollout status app || true", "Stopped").await?;
+            shell.run("kraken rollout undo app; kraken wait 'n[1-2]' --timeout 2m").await?;
+            assert_eq!(contents(&cluster)?, [(); 2].map(|()| Some("good".to_owned())));
         }
         cluster.pass()?;
     }

@@ -27,18 +27,18 @@ const ARROWS: &[(&str, &str)] = &[
     ("manifest", "engine os template types"),
     ("tls", "engine os identity"),
     ("raft", "engine os tls"),
+    ("migration", "engine raft"),
     ("outbound", "engine tls"),
     ("actors", "engine os template identity tls"),
     ("client", "engine identity tls types outbound"),
     ("provision", "engine os identity types client"),
     ("modules", "engine os template manifest module outbound actors needs"),
-    ("http", "engine os template identity tls actors types manifest outbound client provision"),
+    ("http", "engine os template identity tls actors types manifest client provision"),
     ("testkit", "engine figure sim identity tls template actors http needs"),
-    ("contract", "engine actors http modules kraken"),
     (
         "kraken",
         "engine figure sim identity tls raft actors module modules types manifest outbound client \
-         os provision template http testkit",
+         os provision template http migration testkit",
     ),
 ];
 
@@ -47,18 +47,15 @@ const ARROWS: &[(&str, &str)] = &[
 const HOMES: [(&str, &[&str]); 4] = [
     ("openraft", &["kraken-raft"]),
     ("warp", &["kraken-http", "kraken-testkit"]),
-    ("actix", &["kraken-actors", "kraken-modules", "kraken", "kraken-contract"]),
+    ("actix", &["kraken-actors", "kraken-modules", "kraken"]),
     ("anyhow", &["kraken", "kraken-needs", "kraken-provision", "kraken-tidy", "kraken-testkit"]),
 ];
-
-/// Modules that people wrote for earlier releases, which are kept as they were.
-const RELEASES: &str = "tests/cluster/releases/";
 
 /// The same in sources: a re-export is no way round a manifest.
 const ROOMS: [(&str, &[&str]); 4] = [
     ("openraft", &["raft"]),
     ("warp", &["http", "tests"]),
-    ("actix", &["actors", "modules", "examples", "src", "tests/contract"]),
+    ("actix", &["actors", "modules", "examples", "src"]),
     ("actix_rt", &["actors", "modules", "src"]),
 ];
 
@@ -209,9 +206,6 @@ fn crates_away_from_home(packages: &[Package]) -> Vec<Finding> {
 
 fn names_away_from_home(file: &RustFile) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if file.path.starts_with(RELEASES) {
-        return Vec::new();
-    }
     let is_in = |room: &&str| file.path.starts_with(&format!("{room}/"));
     for (name, rooms) in ROOMS.iter().filter(|(_, rooms)| !rooms.iter().any(is_in)) {
         for index in file.source.find(name) {

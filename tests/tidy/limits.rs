@@ -77,6 +77,7 @@ const ROWS: &[(&str, &str)] = &[
     ("URL of a request, with the names that it lists", "URI_BYTES_MAX"),
     ("objects in one write", "OPS_MAX"),
     ("objects in one plan", "CHANGE_OPS_MAX"),
+    ("what one write changes, as the log holds it", "EFFECT_BYTES_MAX"),
     ("body of a write", "limits::BODY_BYTES_MAX"),
     ("body of a plan", "PLAN_BYTES_MAX"),
     ("documents of a manifest", "DOCUMENTS_MAX"),

@@ -157,7 +157,7 @@ async fn find(node: Name, options: &DownlinkOptions) -> Result<Option<Uid>, Refu
     options.state.read(find).await.map_err(not_ready)
 }
 
-/// With a reason that older releases read, and that has a relay end the session.
+/// With a reason that has a relay end the session.
 fn denied(denial: Denial) -> Refused {
     Refused { reason: RefusedReason::Cluster, text: denial.to_string() }
 }

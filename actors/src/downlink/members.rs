@@ -50,7 +50,7 @@ impl MemberList {
 
     /// The child has been admitted.
     pub(super) fn admitted(&mut self, hello: &Hello) {
-        self.is_wanted = hello.takes_members;
+        self.is_wanted = hello.role.is_below();
     }
 
     /// Waits for a change that the child has not heard of. Cancel safe.

@@ -157,7 +157,7 @@ impl Driver {
                 () = self.close.cancelled() => return SUPERSEDED.to_owned(),
                 bytes = reader.next_encoded() => match bytes {
                     Ok(Some(bytes)) => {
-                        match Box::pin(self.take_in(bytes, (reader, writer), &mut tick)).await {
+                        match Box::pin(self.take_in(bytes, writer, &mut tick)).await {
                             Ok(actions) => actions,
                             Err(over) => return over,
                         }
@@ -209,12 +209,12 @@ impl Driver {
     async fn take_in(
         &mut self,
         bytes: BytesMut,
-        (reader, writer): (&FrameReader, &FrameWriter),
+        writer: &FrameWriter,
         tick: &mut Interval,
     ) -> Result<Vec<Action>, Over> {
         let is_large = bytes.len() > SMALL_BYTES_MAX;
         let _turn = if is_large { Box::pin(self.queue(writer)).await? } else { None };
-        Ok(match reader.decode(&bytes).map_err(|error| error.to_string())? {
+        Ok(match FrameReader::decode(&bytes).map_err(|error| error.to_string())? {
             Frame::ShellReply(number, reply) => {
                 self.options.shell.replied(self.connection, number, *reply);
                 Vec::new()
@@ -295,11 +295,8 @@ impl Driver {
                     sent.map_err(|error| error.to_string())?;
                     if let (Frame::Welcome(_), Some(writer)) = (frame, writer) {
                         self.keep_alive(self.ticks_every(), writer);
-                        if let Some(level) =
-                            self.downlink().session().child().and_then(|it| it.level)
-                        {
-                            self.options.shell.attach(self.connection, level, writer.clone());
-                        }
+                        let is_outdated = self.downlink().session().is_outdated();
+                        self.options.shell.attach(self.connection, is_outdated, writer.clone());
                     }
                 }
                 Action::Close(why) => return Err(why),

@@ -6,6 +6,7 @@ mod fake_parent;
 mod hosted;
 mod namesakes;
 mod ordered;
+mod outdated;
 mod pump;
 mod relayed;
 mod singleton;

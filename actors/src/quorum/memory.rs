@@ -16,10 +16,7 @@ use kraken_engine::{
         id::{ClusterId, Epoch, MemberId, Name, Revision, Term},
         mutex::lock,
     },
-    store::{
-        Store,
-        history::{Changed, Record, Undone},
-    },
+    store::{Store, history::Record},
 };
 use kraken_tls::Tls;
 use tokio::sync::{broadcast, mpsc, watch};
@@ -118,39 +115,21 @@ impl MemoryQuorum {
     pub fn apply(&self, proposal: &Proposal) -> Outcome {
         let mut store = lock(&self.store);
         let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
-        let before = store.revision();
-        let applied = store.apply(Revision::new(index), Term::new(1), proposal);
+        let (before, term) = (store.revision(), Term::new(1));
+        let prepared = store.clone().prepare(Revision::new(index), term, proposal);
+        let commit = store.apply(term, &prepared.effect);
+        assert_eq!(commit.as_ref().err(), None, "{proposal:?}");
         lock(&self.tls).follow(store.security());
-        if store.revision() > before {
-            let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
-            let note =
-                if let Command::Txn(txn) = &proposal.command { txn.note.clone() } else { None };
-            if !changes.is_empty() {
-                lock(&self.history).1.push(Record {
-                    revision: store.revision(),
-                    at: proposal.at,
-                    author: proposal.author.clone(),
-                    by: proposal.by.as_ref().map(|by| by.subject.clone()),
-                    note: note.clone(),
-                    undone: Undone::of(&proposal.command),
-                    changes,
-                });
+        if let Ok(Some(commit)) = commit
+            && commit.revision > before
+        {
+            if !commit.changes.is_empty() {
+                lock(&self.history).1.push(Record::of(&commit));
             }
             // Without watchers nobody has to know.
-            drop(self.commits.send(Arc::new(Commit {
-                enforced: store.enforced_changes(&applied.changes),
-                revision: store.revision(),
-                author: proposal.author.clone(),
-                by: proposal.by.as_ref().map(|by| by.subject.clone()),
-                at: proposal.at,
-                note,
-                undone: Undone::of(&proposal.command),
-                changes: applied.changes,
-                declared: applied.declared,
-                reset: false,
-            })));
+            drop(self.commits.send(Arc::new(commit)));
         }
-        applied.outcome
+        prepared.applied.outcome
     }
 
     /// Looks at the store.

@@ -38,7 +38,6 @@ impl Registrar {
     /// Makes the CA if there is none, and has nodes use it.
     pub async fn enable(&self, by: &By) -> Result<(), RegistrarError> {
         let store = self.current().await?;
-        store.check_security_level()?;
         if store.security().root.is_none() {
             self.replace_ca(by, &store, Rotation::Lost).await?;
         }

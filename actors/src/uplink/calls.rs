@@ -8,37 +8,34 @@ use kraken_engine::{
 };
 use tokio::sync::oneshot;
 
-use crate::upstream::{Answer, CALLS_MAX, Calls, unavailable};
+use crate::upstream::{Answer, CALLS_MAX, Calls};
 
 /// The child's end.
 #[derive(Default)]
 pub(super) struct Caller {
     pub(super) queue: Option<Calls>,
-    /// Whether the parent takes calls, once it has said so.
-    is_taken: Option<bool>,
+    is_attached: bool,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
     count: u64,
 }
 
 impl Caller {
     /// A session has begun, or has ended.
-    pub(super) fn reset(&mut self, is_taken: Option<bool>) {
-        self.is_taken = is_taken;
+    pub(super) fn reset(&mut self, is_attached: bool) {
+        self.is_attached = is_attached;
         self.waiting.clear();
     }
 
     /// The next call to send.
     pub(super) async fn next(&mut self) -> Option<Frame> {
-        let is_taken = self.is_taken.filter(|_| self.waiting.len() < CALLS_MAX)?;
+        if !self.is_attached || self.waiting.len() >= CALLS_MAX {
+            return None;
+        }
         loop {
             let (call, answer) = self.queue.as_mut()?.recv().await?;
             self.count += 1;
             let frame = Frame::Call(self.count, Box::new(call));
-            if !is_taken {
-                drop(
-                    answer.send(Err(unavailable("a parent of this node runs an earlier release"))),
-                );
-            } else if let Err(error) = sync::encode(&frame) {
+            if let Err(error) = sync::encode(&frame) {
                 // It would end the session.
                 drop(answer.send(Err(ReachError::Refused(error.to_string()))));
             } else if !answer.is_closed() {

@@ -9,8 +9,7 @@ use kraken_engine::{
         sync::{cached::CachedCfg, child::Effect, fallback::Fallback, parents::Parent},
     },
     model::{
-        confirmation::PROBE_TIMEOUT_MS, guards, id::Name, mutation::Lane, object::Object,
-        status::Status,
+        confirmation::PROBE_TIMEOUT_MS, id::Name, mutation::Lane, object::Object, status::Status,
     },
 };
 use kraken_tls::{Protocol, Tls};
@@ -59,7 +58,7 @@ impl Confirmer {
         let (cache, node) = (options.keep.clone()?, options.identity.node.clone());
         let mut fallback = cache.load_fallback();
         if let Some(own) = kept.and_then(|it| it.objects.iter().find(|it| it.is_node(&node))) {
-            fallback.remember(&guards::unguard(own.clone()));
+            fallback.remember(own);
         }
         let this = Rc::new(Self {
             fallback: Mutex::new(fallback),
@@ -89,7 +88,7 @@ impl Confirmer {
     pub(super) async fn receive(&self, effects: &[Effect]) {
         let Some(own) = self.own(effects) else { return };
         let mut fallback = self.fallback.lock().await;
-        if fallback.receive(&guards::unguard(own.clone()), self.clock.steady()) {
+        if fallback.receive(own, self.clock.steady()) {
             self.store(&fallback).await;
         }
         if fallback.on_trial().is_some() {

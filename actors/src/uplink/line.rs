@@ -246,7 +246,7 @@ impl<O: Owner> Line<O> {
         let (peer, received) = (stream.peer().clone(), self.traffic.received());
         let (mut reader, writer) = wire::split(stream);
         let over = self.session((parent, &peer), &mut reader, &writer).await;
-        self.caller.reset(None);
+        self.caller.reset(false);
         self.set_leaderless(false);
         // In TLS 1.3 a client learns only after its handshake that its certificate is refused.
         // A parent that is merely too busy to answer says nothing about the certificate.
@@ -269,8 +269,6 @@ impl<O: Owner> Line<O> {
         let mut hello = self.owner.input(Input::Connected(parent.clone())).await?;
         for effect in &mut hello {
             if let Effect::Send(Frame::Hello(hello)) = effect {
-                hello.takes_zstd = true;
-                hello.takes_members = self.configured.is_some();
                 hello.anchors = self.tls.options().map(|_| self.tls.anchors().version);
             }
         }
@@ -278,7 +276,7 @@ impl<O: Owner> Line<O> {
         tracing::debug!(%parent, "connected");
         let mut tick = pin!(sleep(self.next_tick()));
         let mut is_welcome = false;
-        let keep_alive = |period| writer.keep_alive(period, || Frame::CHILD_KEEPALIVE);
+        let keep_alive = |period| writer.keep_alive(period, || Frame::KeepAlive);
         loop {
             let due = Instant::now() + self.next_tick();
             if due + TICK_SLACK < tick.deadline() {
@@ -335,7 +333,7 @@ impl<O: Owner> Line<O> {
 
     async fn receive(&mut self, frame: Frame, from: &Peer) -> Result<Vec<Effect>, Stopped> {
         match &frame {
-            Frame::Welcome(welcome) => self.caller.reset(Some(welcome.takes_calls)),
+            Frame::Welcome(_) => self.caller.reset(true),
             Frame::Return(number, answer) => {
                 self.caller.answered(*number, (**answer).clone());
                 return Ok(Vec::new());

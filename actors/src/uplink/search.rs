@@ -44,7 +44,7 @@ impl Search {
     }
 }
 
-/// Whether a parent has a leader. One of an earlier release closes the connection.
+/// Whether a parent has a leader.
 async fn ask(address: &str, tls: &Tls, from: Option<IpAddr>) -> Option<bool> {
     let (mut reader, writer) = wire::split(tls.probe(address, from).await.ok()?);
     writer.send(&Frame::AskLeader).ok()?;

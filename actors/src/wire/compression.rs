@@ -1,7 +1,6 @@
 //! Compresses large frames with zstd, each on its own, so that a connection holds no state for it.
 //!
-//! A child offers this in its Hello. The parent accepts by compressing its Welcome. No plain frame
-//! begins with zstd's magic number.
+//! No plain frame begins with zstd's magic number.
 
 use std::{cell::RefCell, io};
 
@@ -26,7 +25,6 @@ thread_local! {
 pub(super) fn compress(frame: &Frame, bytes: &[u8]) -> Option<Vec<u8>> {
     let run = || COMPRESSOR.with_borrow_mut(|it| it.as_mut()?.compress(bytes).ok());
     match frame {
-        Frame::Welcome(_) => run(),
         Frame::CfgDelta(_) | Frame::DscDelta(_) | Frame::ViewDelta(_)
             if bytes.len() >= BYTES_MIN =>
         {

@@ -5,10 +5,7 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
@@ -55,7 +52,6 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Told when there may be room again, or never will be.
     room: Notify,
-    takes_zstd: Arc<AtomicBool>,
 }
 
 struct Queue {
@@ -142,7 +138,7 @@ impl Drop for Sender {
 }
 
 impl FrameWriter {
-    pub(super) fn start(half: WriteHalf<Stream>, takes_zstd: Arc<AtomicBool>) -> Self {
+    pub(super) fn start(half: WriteHalf<Stream>) -> Self {
         let queue = Mutex::new(Queue {
             half: Some(half),
             writing: Bytes::new(),
@@ -151,7 +147,7 @@ impl FrameWriter {
             task: Waker::noop().clone(),
             has_sender: true,
         });
-        let shared = Arc::new(Shared { queue, room: Notify::new(), takes_zstd });
+        let shared = Arc::new(Shared { queue, room: Notify::new() });
         let sender = Sender(shared.clone());
         task::spawn(poll_fn(move |context| shared.poll_task(context)));
         Self(Arc::new(sender))
@@ -161,11 +157,8 @@ impl FrameWriter {
         &self.0.0
     }
 
-    fn encode(&self, frame: &Frame) -> Result<Vec<u8>, WriteError> {
+    fn encode(frame: &Frame) -> Result<Vec<u8>, WriteError> {
         let bytes = sync::encode(frame).map_err(WriteError::Frame)?;
-        if !self.shared().takes_zstd.load(Ordering::Relaxed) {
-            return Ok(bytes);
-        }
         Ok(compression::compress(frame, &bytes).unwrap_or(bytes))
     }
 
@@ -186,13 +179,13 @@ impl FrameWriter {
 
     /// Queues a frame; never waits.
     pub(crate) fn send(&self, frame: &Frame) -> Result<(), WriteError> {
-        self.push(frame, &self.encode(frame)?)
+        self.push(frame, &Self::encode(frame)?)
     }
 
     /// Queues a frame once there is room for it. Returns its size in bytes, the length before it
     /// included.
     pub(crate) async fn send_in_turn(&self, frame: &Frame) -> Result<u64, WriteError> {
-        let bytes = self.encode(frame)?;
+        let bytes = Self::encode(frame)?;
         loop {
             let room = self.shared().room.notified();
             match self.push(frame, &bytes) {

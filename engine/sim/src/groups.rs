@@ -112,7 +112,7 @@ impl Fleet {
         self.index += 1;
         let proposal =
             Proposal { request: None, author: String::new(), at: self.now, command, by: None };
-        let applied = self.store.apply(Revision::new(self.index), self.term, &proposal);
+        let applied = self.store.replicate(Revision::new(self.index), self.term, &proposal);
         let changed = applied.changes.iter().map(|change| change.object().uid);
         self.undone.extend(changed.clone());
         self.steward.mark(changed);

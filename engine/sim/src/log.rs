@@ -25,7 +25,8 @@ impl Log {
         self.index += 1;
         let (at, author, by) = (millis(now), String::new(), Some(By::new("", Proof::Owner)));
         let proposal = Proposal { request: None, author, at, command, by };
-        let applied = self.store.apply(Revision::new(self.index), Term::new(self.term), &proposal);
+        let applied =
+            self.store.replicate(Revision::new(self.index), Term::new(self.term), &proposal);
         if let Outcome::Refused(why) = &applied.outcome {
             Err(why.to_string())
         } else {

@@ -62,6 +62,7 @@ enum Unfit {
     Metric(usize),
     Unmeasured(usize),
     Frozen,
+    Outdated,
     Away,
 }
 
@@ -174,6 +175,7 @@ impl<'a> Judge<'a> {
             .or((!place.is_up).then_some(Unfit::Away))
             .or_else(|| values().position(|value| value.is_none()).map(Unfit::Unmeasured))
             .or(place.object.frozen.as_ref().map(|_| Unfit::Frozen))
+            .or(place.is_outdated.then_some(Unfit::Outdated))
     }
 
     /// Each weight at a place, with the score of its metric.
@@ -227,6 +229,7 @@ impl<'a> Judge<'a> {
             ),
             Unfit::Unmeasured(which) => format!("with {} unknown", wishes.metrics[which].0.metric),
             Unfit::Frozen => "frozen".to_owned(),
+            Unfit::Outdated => "with an agent that needs an upgrade".to_owned(),
             Unfit::Away => "not reached".to_owned(),
         }
     }

@@ -14,7 +14,7 @@ use crate::{
         namesake::namesake_of,
         object::BY_RESTORE,
         reason::{REPORTED_DRIFT, ReasonCode},
-        status::{HOST_DELETED, HOST_DOWN, PhaseName, Status},
+        status::{AGENT_OUTDATED, HOST_DELETED, HOST_DOWN, HOST_OUTDATED, PhaseName, Status},
         time::Millis,
         value::Value,
     },
@@ -50,6 +50,14 @@ pub fn who_must_act(
         return format!(
             "an operator: correct the clock of {host}, which is ahead, or that of its parent; if \
              both are right, restart Kraken on both"
+        );
+    }
+    let reason = status.and_then(|it| it.reason.as_deref()).unwrap_or_default();
+    let is_outdated = [AGENT_OUTDATED, HOST_OUTDATED].iter().any(|it| reason.starts_with(it));
+    if let Some(host) = subject.object.host().filter(|_| is_outdated) {
+        return format!(
+            "an operator: upgrade the agent of {host} with `kraken upgrade`, or boot it into a new \
+             image; until then it keeps its cached Cfg and gets no changes"
         );
     }
     if let Some(moving) = moving(subject, status) {

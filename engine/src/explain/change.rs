@@ -233,7 +233,7 @@ fn apply(store: &mut Store, command: Command, at: Millis) -> Result<Vec<Change>,
     // The store is a copy, seen by who asks if their rights have limits.
     let by = Some(By::new("", Proof::Owner));
     let proposal = Proposal { request: None, by, author: String::new(), at, command };
-    let applied = store.apply(next, Term::default(), &proposal);
+    let applied = store.admit(next, Term::default(), &proposal);
     match applied.outcome {
         Outcome::Applied { .. } => Ok(applied.changes),
         Outcome::Refused(refusal) => Err(refusal),

@@ -118,7 +118,7 @@ fn unconfirmed(kind: &KindCatalog, object: &Object, dsc: &Dsc) -> Option<Path> {
     }
     let is_observed = |path: &Path| kind.schema.rule_at(path).is_some_and(|rule| rule.discovered);
     // Nor can that of resources with defaults or derived inputs.
-    let derived = resource::needing_upgrade(&kind.schema, &object.cfg);
+    let derived = resource::with_derived_goal(&kind.schema, &object.cfg);
     let cfg = resource::without(&object.cfg, |prefix| derived.contains(prefix));
     let mut goal = kind.schema.goal(&cfg, false).into_iter();
     let differs =

@@ -84,7 +84,7 @@ fn scene(cfg: &[(&str, &str)], seen: &[(&str, &str, &str)]) -> Scene {
 fn apply(store: &mut Store, command: Command) {
     let index = Revision::new(store.revision().get() + 1);
     let proposal = Proposal { request: None, by: None, author: "a".to_owned(), at: NOW, command };
-    let applied = store.apply(index, Term::new(1), &proposal);
+    let applied = store.replicate(index, Term::new(1), &proposal);
     assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{applied:?}");
 }
 

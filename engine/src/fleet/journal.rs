@@ -16,7 +16,7 @@ use crate::{
         dsc::{Dsc, Observed, Sighting},
         id::Uid,
         installation::INSTALLATION_PATH,
-        link::LINK_PATH,
+        link::is_session_path,
         path::Path,
         time::Millis,
     },
@@ -56,7 +56,7 @@ pub fn head() -> Vec<u8> {
 /// while all members restart.
 pub(crate) fn is_memorable(path: &Path) -> bool {
     let is_kept = path.as_str() == INSTALLATION_PATH || !is_engine_path(path);
-    is_kept && path.as_str() != LINK_PATH
+    is_kept && !is_session_path(path)
 }
 
 /// Appends records of these objects. Of one that comes with a time, only the observations since

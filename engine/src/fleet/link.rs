@@ -17,7 +17,7 @@ use crate::{
         dsc::{Observed, Sighting, Stamp},
         id::{Name, SessionEpoch, Uid},
         installation::INSTALLATION_PATH,
-        link::{LINK_PATH, Link, says_up, up_link},
+        link::{LINK_PATH, Link, OUTDATED_PATH, says_up, up_link},
         path::Path,
         time::Millis,
         value::Value,
@@ -80,6 +80,22 @@ impl Fleet {
         let stamp = Stamp { ms: epoch.get(), counter, writer };
         let known = self.objects.contains_key(&uid);
         self.take(uid, known, vec![(path, Observed { value, stamp, seen_at: now })], now)
+    }
+
+    /// Marks a node as outdated in a session, or removes the mark of an earlier one.
+    pub(super) fn set_outdated(
+        &mut self,
+        uid: Uid,
+        epoch: SessionEpoch,
+        is_outdated: bool,
+        now: Millis,
+    ) -> Touched {
+        if !is_outdated && self.seen(uid).is_none_or(|it| it.value(OUTDATED_PATH).is_none()) {
+            return Touched::default();
+        }
+        let stamp = Stamp { ms: epoch.get(), counter: 0, writer: self.me.clone() };
+        let mark = Observed { value: is_outdated.then_some(true.into()), stamp, seen_at: now };
+        self.merge(uid, vec![(Path::constant(OUTDATED_PATH), mark)], now)
     }
 
     pub(super) fn set_orphaned(&mut self, uid: Uid, is_orphaned: bool) {

@@ -31,7 +31,7 @@ use crate::{
         dsc::{Sighting, Stamp},
         event::{Event, EventKind, Happening},
         id::{Name, Revision, SessionEpoch, Uid},
-        link::{Link, latest_ms},
+        link::{Link, is_session_path, latest_ms},
         object::Object,
         path::{Path, Pattern},
         status::Status,
@@ -218,6 +218,14 @@ impl Node {
         }
     }
 
+    /// On a member: records whether a node that it has admitted is too old to be sent Cfg.
+    fn set_outdated(&mut self, uid: Uid, epoch: SessionEpoch, is_outdated: bool, now: Millis) {
+        if self.standing.is_none() {
+            let touched = self.fleet.set_outdated(uid, epoch, is_outdated, now);
+            self.seen(touched);
+        }
+    }
+
     /// An object whose host's reports cannot be accepted yet must not show its earlier status.
     fn defer_status(&mut self, uid: Uid, writers: &[Name], clock: &mut dyn Clock) {
         let host = self.fleet.object(uid).and_then(|it| it.host());
@@ -306,7 +314,7 @@ fn concerned(fleet: &Fleet, touched: &Touched) -> Vec<Uid> {
     uids.dedup();
     if !uids.is_empty() {
         uids.extend(fleet.moved_by_modules(touched));
-        let links = touched.paths.iter().filter(|(_, path)| path.as_str() == super::LINK_PATH);
+        let links = touched.paths.iter().filter(|(_, path)| is_session_path(path));
         uids.extend(links.flat_map(|(node, _)| fleet.guests_of(*node)));
     }
     uids

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Fleet, LINK_PATH, up_link};
+use super::{Fleet, up_link};
 use crate::{
     fleet::sync::views::{
         RELATED_OBJECTS_MAX, RelatedSight, Relation, RemoteView, Sights, ViewDelta,
@@ -17,6 +17,7 @@ use crate::{
     model::{
         dsc::{Dsc, Observed, Sighting},
         id::{Name, Uid},
+        link::is_session_path,
         manifest::{NODE_KIND, SeenBy},
         object::Object,
         path::Path,
@@ -119,7 +120,7 @@ impl Fleet {
         let all = dsc.sections(|head| is_guest || kind.schema.has_rule_below(head, is_by_others));
         let heard = all.filter(|(_, seen)| !seen.is_remembered());
         let seen = heard.filter(|&(path, seen)| {
-            by_others(path) && path.as_str() != LINK_PATH || by_earlier_host(path, seen)
+            by_others(path) && !is_session_path(path) || by_earlier_host(path, seen)
         });
         seen.map(|(path, observed)| (path.clone(), observed.clone())).collect()
     }

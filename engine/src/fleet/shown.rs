@@ -7,15 +7,17 @@ use super::{Fleet, LINK_PATH, Link};
 use crate::model::{
     dsc::{Dsc, Observed},
     id::{Name, Uid},
+    link::is_outdated,
     mutation::Lane,
     object::Object,
-    status::{HOST_DELETED, HOST_DOWN, PhaseName, Status},
+    status::{HOST_DELETED, HOST_DOWN, HOST_OUTDATED, PhaseName, Status},
     time::Millis,
 };
 
 impl Fleet {
-    /// The Dsc of an object, with `Waiting` in place of `Converged` while its host is disconnected
-    /// or deleted. Only a member can tell, as it knows all nodes. Nothing is decided from it.
+    /// The Dsc of an object, with `Waiting` in place of `Converged` while its host is disconnected,
+    /// outdated or deleted. Only a member can tell, as it knows all nodes. Nothing is decided from
+    /// it.
     pub fn shown_dsc(&self, object: &Object) -> Arc<Dsc> {
         let mut dsc = self.dsc(object.uid);
         let host = object.host().filter(|_| !object.key.is_node());
@@ -54,7 +56,9 @@ impl Fleet {
         };
         let link = dsc.get(LINK_PATH).filter(|it| !it.is_remembered());
         let since = link.map(|it| self.ahead.day(it.seen_at));
-        is_down.then_some((HOST_DOWN, since))
+        let why =
+            is_down.then_some(HOST_DOWN).or_else(|| is_outdated(&dsc).then_some(HOST_OUTDATED));
+        Some((why?, since))
     }
 
     /// The objects whose shown Dsc depends on an object, which is none unless that is a node.

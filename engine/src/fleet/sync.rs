@@ -15,6 +15,7 @@ pub mod delta;
 mod digest;
 pub mod fallback;
 pub mod frame;
+pub mod levels;
 pub mod lost;
 pub mod namesake;
 pub mod offers;

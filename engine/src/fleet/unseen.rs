@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use super::{Fleet, LINK_PATH, Touched};
+use super::{Fleet, Touched};
 use crate::{
     model::{
         dsc::{Sighting, Stamp},
         id::Uid,
+        link::is_session_path,
         manifest::SeenBy,
         path::{Path, Pattern},
         program::kind_manifest,
@@ -43,7 +44,7 @@ impl Fleet {
 
     /// Whether no module of this node looks at a path.
     fn is_unseen(&self, path: &Path) -> bool {
-        let is_own = is_engine_path(path) || path.as_str() == LINK_PATH;
+        let is_own = is_engine_path(path) || is_session_path(path);
         let looks = self.looks.as_ref();
         !is_own && looks.is_some_and(|all| all.iter().all(|look| look.matches(path).is_none()))
     }

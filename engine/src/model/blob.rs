@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{reach::Request, resource, state::State, value::Value};
 
-/// The key of a file that names its blob, as `SHA256:SIZE`. It needs feature level 4.
+/// The key of a file that names its blob, as `SHA256:SIZE`.
 pub const BLOB: &str = "blob";
 /// The largest content of a file, in bytes.
 pub const CONTENT_BYTES_MAX: u64 = 256 << 20;
@@ -48,8 +48,7 @@ impl BlobRef {
         files.filter_map(|(path, value)| Self::at(path.as_str(), value))
     }
 
-    /// Asks for a piece. Relays of earlier releases close the connection on a new kind of request,
-    /// but they pass this one on.
+    /// Asks for a piece.
     pub fn request(&self, file: &str, from: usize) -> Request {
         Request::Package(format!("{REQUEST}{file}/{self}"), from)
     }
@@ -71,7 +70,6 @@ impl fmt::Display for BlobRef {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::guards::{guarded, unguarded};
 
     #[test]
     fn a_reference_has_a_digest_and_a_size_within_the_limit() {
@@ -85,15 +83,5 @@ mod tests {
         ] {
             assert_eq!(BlobRef::parse(&text).is_some(), is_valid, "{text}");
         }
-    }
-
-    #[test]
-    fn an_earlier_release_does_not_get_a_file_with_a_blob() {
-        let mut cfg = State::new();
-        cfg.put("/files/big/state", Some("PRESENT".into()));
-        cfg.put("/files/big/blob", Some(format!("{}:9", "a".repeat(64)).into()));
-        let sent = guarded(&cfg).unwrap();
-        assert!(!resource::exists(&sent, "/files/big/"));
-        assert_eq!(unguarded(&sent), Some(cfg));
     }
 }

@@ -1,4 +1,4 @@
-//! What is proposed to the quorum, and what apply answers. Every write of Cfg is one of these.
+//! What is proposed to the quorum, and what admission answers. Every write of Cfg is one of these.
 
 mod intent;
 mod refusal;
@@ -32,14 +32,14 @@ pub const PROPOSAL_BYTES_MAX: usize = 8 << 20;
 /// Most operations of one transaction.
 pub const OPS_MAX: usize = 10_000;
 
-/// A command with who proposes it; what the log holds.
+/// A command with who proposes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     /// Identity of the request: a retry after a lost answer carries the same and is applied once.
     pub request: Option<RequestId>,
     /// Who asks, for the record.
     pub author: String,
-    /// The proposer's clock, in milliseconds since the Unix epoch. Apply never asks a clock.
+    /// The proposer's clock, in milliseconds since the Unix epoch. Admission reads no clock.
     pub at: Millis,
     /// What is asked.
     pub command: Command,
@@ -145,24 +145,24 @@ pub enum Command {
         /// Paths to unset, each with all below it. Unsets come first.
         unset: Vec<Path>,
     },
-    /// Changes keys, tokens, roles or secrets. From feature level 2.
+    /// Changes keys, tokens, roles or secrets.
     Secure(Box<Operation>),
-    /// As [`Add`](Self::Add), of modules of which some are programs. From feature level 2.
+    /// As [`Add`](Self::Add), of modules of which some are programs.
     Install(Box<Declarations>),
-    /// Changes the members of a group. From feature level 2.
+    /// Changes the members of a group.
     Steer(Box<Steer>),
-    /// A transaction with large values. From feature level 3.
+    /// A transaction with large values.
     Packed(Box<PackedTxn>),
-    /// Advances staged rollouts. From feature level 3.
+    /// Advances staged rollouts.
     Advance(Box<Advance>),
-    /// Pauses or resumes the staged rollout of a policy. From feature level 3.
+    /// Pauses or resumes the staged rollout of a policy.
     Pause {
         /// The policy.
         policy: Name,
         /// False resumes it.
         is_paused: bool,
     },
-    /// Tries the failed changes of a policy's rollout again. From feature level 4.
+    /// Tries the failed changes of a policy's rollout again.
     RetryRollout {
         /// The policy.
         policy: Name,
@@ -197,7 +197,7 @@ pub enum Targets {
 /// Preconditions and operations, all or nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Txn {
-    /// What must hold before the operations; evaluated at apply.
+    /// What must hold before the operations; evaluated at admission.
     pub preconditions: Vec<Precondition>,
     /// In order.
     pub ops: Vec<Op>,
@@ -212,6 +212,18 @@ impl Command {
             Self::Txn(txn) => Some(txn),
             Self::Packed(packed) => Some(&packed.txn),
             _ => None,
+        }
+    }
+
+    /// What the history says about it.
+    pub fn note(&self) -> Option<String> {
+        match self {
+            Self::Pause { is_paused, .. } => {
+                Some(format!("{} a rollout", if *is_paused { "pauses" } else { "resumes" }))
+            }
+            Self::ConfirmRestore => Some("confirms the restore".to_owned()),
+            Self::Secure(it) => it.written_secret().map(|it| format!("sets the secret {it}")),
+            _ => self.txn()?.note.clone(),
         }
     }
 
@@ -243,7 +255,7 @@ pub enum Condition {
     Value(Path, Option<Value>),
     /// The Cfg path holds something.
     Holds(Path),
-    /// From feature level 4: what people have set of the object has this digest. The leader's own
+    /// What people have set of the object has this digest. The leader's own
     /// writes, such as the steps of a rollout, do not change that.
     Written(u64),
 }
@@ -315,10 +327,10 @@ pub enum Op {
         on_delete: OnDelete,
     },
     /// Has the nodes get the transaction at once, whatever their policies say of stages. It comes
-    /// first, and needs feature level 4.
+    /// first.
     Now,
     /// Marks the transaction as a rollback or an undo, after which nodes restore the resources that
-    /// it takes away. It needs feature level 4.
+    /// it takes away.
     Undo {
         /// The revision that a rollback returns to.
         to: Option<Revision>,
@@ -363,7 +375,7 @@ impl Op {
 pub enum Target {
     /// Exactly one.
     One(ObjectRef),
-    /// All of a kind that match now; resolved at apply.
+    /// All of a kind that match now; resolved at admission.
     Matching {
         /// The kind.
         kind: Name,
@@ -372,7 +384,7 @@ pub enum Target {
     },
 }
 
-/// What apply answers to a proposal.
+/// What admission answers to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// Applied.

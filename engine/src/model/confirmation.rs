@@ -2,7 +2,7 @@
 //!
 //! The store gives such a node a [`Mark`]. Its agent then keeps opening new connections to its
 //! parents, reports the result as a [`Confirmation`], and returns to its previous Cfg if none
-//! succeeds in time. Members and older agents report nothing, and count as confirmed.
+//! succeeds in time. Members report nothing, and count as confirmed.
 
 use serde::{Deserialize, Serialize};
 

@@ -108,11 +108,6 @@ pub fn unescape(segment: &str) -> Cow<'_, str> {
     decoded.filter(|key| !is_plain(key)).map_or(segment.into(), Cow::Owned)
 }
 
-/// Whether a variable has a key or a value that releases below feature level 4 would misread.
-pub fn is_new(path: &str, value: &Value) -> bool {
-    Tag::of(value).is_some() || path.contains(ESCAPED)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -17,7 +17,7 @@ pub const PREFIX: &str = "/effective/";
 pub const PROFILES: &str = "/effective/profiles";
 /// Earlier profiles whose services and files the node has yet to remove.
 pub const FORMER: &str = "/effective/formerProfiles";
-/// The id of what the node has yet to remove or restore. It succeeds [`FORMER`] at feature level 4.
+/// The id of what the node has yet to remove or restore. Old data has [`FORMER`] instead.
 pub const DEPARTURES: &str = "/effective/departures";
 /// The module that declares profiles.
 pub const MODULE: &str = "profiles";
@@ -39,9 +39,6 @@ pub const NODES: &str = "/effective/nodes";
 pub const LEAVES_SCHEDULER: &str = "/effective/leavesScheduler";
 /// The labels that `nodes()` still shows while the node leaves its batch scheduler.
 pub const LISTED_LABELS: &str = "/effective/listedLabels";
-/// The resources that are withheld from an agent of an earlier release. No agent can reach this
-/// value, so it reports the remedy.
-pub const UPGRADE: &str = "/effective/needsUpgrade";
 /// The note of the transaction by which a node registers itself.
 pub const REGISTRATION_NOTE: &str = "registered when it first attached";
 
@@ -67,16 +64,11 @@ pub fn manifest() -> Manifest {
             PathSpec::input("/selector", Type::Text).doc("The nodes that inherit; all by default."),
         )
         .path(PathSpec::input("/priority", priority).doc("The higher one wins; 0 by default."));
-    let upgrade = PathSpec::new(UPGRADE, Type::Text)
-        .set_by(engine())
-        .doc("The resources that the agent is too old for.")
-        .remedy("upgrade the agent of this node, and its relay");
     let node = Extension::new(SITE_EXTENSION)
         .path(recorded(PROFILES, Type::Texts, "Its profiles, lowest priority first."))
         .path(recorded(FORMER, Type::Texts, "Profiles whose resources are being removed."))
         .path(recorded(CONFLICT, Type::Text, "Why its profiles cannot be merged."))
-        .path(recorded(HELD_BY, Type::Text, "The policy for whose rollout it waits."))
-        .path(upgrade);
+        .path(recorded(HELD_BY, Type::Text, "The policy for whose rollout it waits."));
     let newer = |path| Extension::new(RESOURCE_EXTENSION).path(path);
     let mode = PathSpec::input(MODE, Type::enum_of(["enforce", OBSERVE]))
         .doc("With observe, differences are reported and nothing is changed; enforce by default.");
@@ -118,7 +110,6 @@ pub fn manifest() -> Manifest {
         .extension(newer(mode.code()))
         .extension(expressions(PROFILE_KIND))
         .extension(expressions(NODE_KIND))
-        .discovers(UPGRADE)
 }
 
 /// The paths by which a profile or a node chooses its dialect, and a profile has expressions.

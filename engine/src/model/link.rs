@@ -2,11 +2,26 @@
 
 use crate::model::{
     dsc::{Dsc, Observed, Sighting},
+    path::Path,
     value::Value,
 };
 
 /// The path of a node's link.
 pub const LINK_PATH: &str = "/link";
+/// True while a node's agent, or its relay, is too old to be sent Cfg. The member that admits the
+/// node sets it, with the epoch of that session as its stamp.
+pub const OUTDATED_PATH: &str = "/agentOutdated";
+
+/// Whether a parent reports a path about a session, whose epoch is then its stamp.
+pub fn is_session_path(path: &Path) -> bool {
+    matches!(path.as_str(), LINK_PATH | OUTDATED_PATH)
+}
+
+/// Whether a node got no Cfg in its latest session, because its agent needs an upgrade.
+pub fn is_outdated(dsc: &Dsc) -> bool {
+    let mark = dsc.get(OUTDATED_PATH).filter(|it| it.value.is_some());
+    mark.is_some_and(|mark| dsc.get(LINK_PATH).is_none_or(|it| it.stamp.ms <= mark.stamp.ms))
+}
 
 /// Whether a node is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +54,6 @@ pub(crate) fn says_up(said: &Observed) -> bool {
 /// The time of the latest of some observations, in milliseconds; 0 of none. The stamp of a link is
 /// the number of a session, and no time.
 pub fn latest_ms<'a>(sightings: impl IntoIterator<Item = &'a Sighting>) -> u64 {
-    let timed = sightings.into_iter().filter(|(path, _)| path.as_str() != LINK_PATH);
+    let timed = sightings.into_iter().filter(|(path, _)| !is_session_path(path));
     timed.map(|(_, seen)| seen.stamp.ms).max().unwrap_or_default()
 }

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What follows the name of a file that is not repaired. It has no code, which earlier releases
-/// would not know.
+/// What follows the name of a file that is not repaired.
 pub(crate) const REPORTED_DRIFT: &str = "was changed on the node, and its onDrift is REPORT";
 
 /// The causes of waiting that call for different actions, the most urgent first.

@@ -32,10 +32,11 @@ use crate::model::{
     value::Value,
 };
 
-/// The name of the extensions that need feature level 4.
+/// The name of the extensions that may declare a resource type. Each gives way by itself to a
+/// user's module that has one of its paths.
 pub const RESOURCE_EXTENSION: &str = "kraken.resource";
-/// The name of the extensions that need feature level 3. It also distinguishes a built-in module
-/// from a user's module of the same name.
+/// The name of the extensions that distinguish a built-in module from a user's module of the same
+/// name.
 pub const SITE_EXTENSION: &str = "kraken.site";
 
 /// Separates the name of a directory tree from the rest of the name of a file in it.
@@ -274,16 +275,24 @@ pub fn check(schema: &Schema, cfg: &State) -> Result<(), (String, String)> {
     Ok(())
 }
 
-/// The resources that need an agent of feature level 3. An earlier one would ignore their new
-/// keys, and write an empty file in place of a template.
-pub fn needing_upgrade<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str> {
-    let is_new = |(prefix, key): &(&str, &str)| {
+/// Whether the file with this prefix is to exist, and has no declared content.
+pub fn keeps_content(cfg: &State, prefix: &str) -> bool {
+    let is_set =
+        |key: &&str| cfg.get(&format!("{prefix}{key}")).is_some_and(|it| *it != false.into());
+    prefix.starts_with("/files/")
+        && !FILE_CONTENTS.iter().any(is_set)
+        && cfg.text(&format!("{prefix}state")) == Some("PRESENT")
+}
+
+/// The resources whose goal has defaults or derived inputs, and so does not follow from `cfg`.
+pub(crate) fn with_derived_goal<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str> {
+    let derives = |(prefix, key): &(&str, &str)| {
         let keys = ["after", "template", "base64", BLOB, "link", "directory", "check", "released"];
         schema.resource_type(prefix).is_some_and(|it| {
             !it.explicit_state || *key == "after" || it.name == "files" && keys.contains(key)
         })
     };
-    cfg.iter().filter_map(|(path, _)| split(path.as_str())).filter(is_new).map(|it| it.0).collect()
+    cfg.iter().filter_map(|(path, _)| split(path.as_str())).filter(derives).map(|it| it.0).collect()
 }
 
 /// A copy of a state without some resources.

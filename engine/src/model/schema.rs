@@ -43,7 +43,7 @@ pub struct Schema {
     causes: BTreeSet<String>,
     /// Its kind, if that is one of [`workload`](super::workload).
     pub(crate) workload: Option<Name>,
-    /// The first segments of the paths that need feature level 3.
+    /// The first segments of the paths in `kraken.site` extensions.
     pub(crate) site: BTreeSet<String>,
     /// The types of resources, by name.
     pub(crate) types: BTreeMap<String, Arc<ResourceType>>,
@@ -140,7 +140,7 @@ impl Schema {
         self.site.contains("priority")
     }
 
-    /// Whether a built-in module of feature level 3 has paths below this first segment.
+    /// Whether a `kraken.site` extension has paths below this first segment.
     pub fn is_built_in(&self, top: &str) -> bool {
         self.site.contains(top)
     }

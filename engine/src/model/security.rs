@@ -25,8 +25,6 @@ pub use self::{
     view::{Grant, View},
 };
 
-/// The feature level from which there are identities and roles.
-pub const SECURITY_LEVEL: u32 = 2;
 /// Most roles; likewise bindings, issuers and secrets.
 pub const DEFINITIONS_MAX: usize = 1_000;
 /// Most items of each list in a role, a binding or a token.

@@ -55,11 +55,11 @@ pub enum ShellRequest {
         /// Without a cursor: how many of the last lines.
         lines: usize,
     },
-    /// Asks about resources. Only nodes of feature level 4 are sent this.
+    /// Asks about resources.
     Inspect(Inspection),
-    /// A step of `kraken upgrade`. Only nodes of feature level 4 are sent this.
+    /// A step of `kraken upgrade`.
     Upgrade(UpgradeRequest),
-    /// Asks for the node's own status. Only nodes of feature level 4 are sent this.
+    /// Asks for the node's own status.
     Status,
     /// The same, once its modules have polled recently. Fails if that takes more than a moment.
     PolledStatus,

@@ -14,26 +14,26 @@ pub struct Advance {
     pub sequence: u64,
     /// Nodes that now get their new desired state.
     pub release: Vec<Uid>,
-    /// From feature level 4: those of them that their batch scheduler already cannot use.
+    /// Those of them that their batch scheduler already cannot use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unusable: Vec<Uid>,
-    /// From feature level 4: those of them that are already failing, or repairing something.
+    /// Those of them that are already failing, or repairing something.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<Uid>,
-    /// From feature level 4: since when those of them are converged that are to prove a change.
+    /// Since when those of them are converged that are to prove a change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub converged: Vec<(Uid, Millis)>,
     /// Nodes that have removed the resources of former profiles, as of a revision.
     pub cleaned: Vec<(Uid, Revision)>,
-    /// From feature level 4: those of them that keep the settings of their former batch scheduler.
+    /// Those of them that keep the settings of their former batch scheduler.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scheduled: Vec<Uid>,
-    /// Below feature level 4: the new progress of rollouts, by policy.
+    /// In old logs only: the new progress of rollouts, by policy.
     pub progress: Vec<(Uid, RolloutProgress)>,
-    /// From feature level 4: what has become of each change.
+    /// What has become of each change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
-    /// From feature level 4: nodes that no longer have to confirm their Cfg, as of a revision.
+    /// Nodes that no longer have to confirm their Cfg, as of a revision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub confirmed: Vec<(Uid, Revision)>,
 }
@@ -127,7 +127,7 @@ pub struct Steady {
 pub struct RolloutProgress {
     /// How many canary stages have passed.
     pub stage: usize,
-    /// No node starts before this time. Only a leader of feature level 3 sets it.
+    /// No node starts before this time. Only old logs have it.
     pub bakes_until: Millis,
     /// Whether the last stage has ended with `pause`.
     pub awaits_resume: bool,

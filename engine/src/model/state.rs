@@ -14,7 +14,7 @@ use crate::model::{
 /// Most paths of one state.
 pub const STATE_PATHS_MAX: usize = 131_072;
 
-/// Most paths of an object other than a node or a profile, and of all below feature level 3.
+/// Most paths of an object other than a node or a profile.
 pub const SMALL_STATE_PATHS_MAX: usize = 4_096;
 
 type Entry = (Path, Value);

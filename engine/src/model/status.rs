@@ -1,17 +1,19 @@
 //! The status of an object: what its decider says about it, written as Dsc below `/engine/<lane>`,
 //! so that it travels like everything else that is seen.
 
+mod overridden;
+
 use std::{fmt, sync::LazyLock};
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
     batch,
-    deferral::{CLOCK_AHEAD, is_deferred, marked_at},
+    deferral::{CLOCK_AHEAD, is_deferred},
     dsc::{Dsc, Observed, Sighting},
     id::Revision,
     inherit,
-    link::{LINK_PATH, Link},
+    link::{LINK_PATH, Link, is_outdated},
     mutation::Lane,
     namesake::namesake_of,
     object::Object,
@@ -31,6 +33,10 @@ pub(crate) const PAUSE_SCOPE: &str = "kraken agent pause";
 pub(crate) const HOST_DOWN: &str = "its node is disconnected";
 /// Why an object waits after its host was deleted.
 pub(crate) const HOST_DELETED: &str = "its node has been deleted";
+/// Why an object waits while its host gets no Cfg.
+pub(crate) const HOST_OUTDATED: &str = "the agent of its node needs an upgrade";
+/// How the reason in the status of a node begins while it gets no Cfg.
+pub const AGENT_OUTDATED: &str = "its agent needs an upgrade";
 
 /// The path of the power of a node's machine.
 const PHYS_PATH: &str = "/physState";
@@ -224,7 +230,7 @@ impl Status {
     pub fn phase_of(dsc: &Dsc) -> Option<PhaseName> {
         let phase = |lane: Lane| dsc.value(lane.path(Field::Phase).as_str());
         match (phase(Lane::Itself), phase(Lane::Quorum), dsc.get(LINK_PATH)) {
-            _ if is_deferred(dsc) => Self::of(dsc).map(|status| status.phase),
+            _ if is_deferred(dsc) || is_outdated(dsc) => Self::of(dsc).map(|status| status.phase),
             (None, None, _) => None,
             (None, Some(one), None) | (Some(one), None, None) => PhaseName::from_str(one.as_str()?),
             _ => Self::of(dsc).map(|status| status.phase),
@@ -279,29 +285,6 @@ impl Status {
         Some((path, Observed { value, stamp, seen_at: now }))
     }
 
-    /// The status of an object whose reports are deferred. Of the last one that was accepted, only
-    /// a failure or a freeze stays visible.
-    fn deferred(last: Option<Self>, dsc: &Dsc) -> Self {
-        let waiting = |revision, since| Self {
-            phase: PhaseName::Waiting,
-            revision,
-            step: None,
-            reason: Some(CLOCK_AHEAD.to_owned()),
-            reason_code: None,
-            waits_for: None,
-            since,
-            attempts: 0,
-            last_error: None,
-            next_retry: None,
-        };
-        let Some(last) = last else { return waiting(Revision::default(), marked_at(dsc)) };
-        if matches!(last.phase, PhaseName::Converged | PhaseName::InFlight | PhaseName::Waiting) {
-            return waiting(last.revision, last.since);
-        }
-        let rest = last.reason.as_ref().map_or_default(|it| format!("; {it}"));
-        Self { reason: Some(format!("{CLOCK_AHEAD}{rest}")), ..last }
-    }
-
     /// Whether it is that of an object whose reports are deferred.
     pub(crate) fn is_deferred(&self) -> bool {
         self.reason.as_ref().is_some_and(|it| it.starts_with(CLOCK_AHEAD))
@@ -319,6 +302,7 @@ impl Status {
     /// link is down. Then nobody knows how it is now.
     pub fn of(dsc: &Dsc) -> Option<Self> {
         let said = Self::said(dsc);
+        let said = if is_outdated(dsc) { Some(Self::outdated(said, dsc)) } else { said };
         let said = if is_deferred(dsc) { Self::deferred(said, dsc) } else { said? };
         let down = dsc.get(LINK_PATH).filter(|link| link.value == Some(Link::Down.as_str().into()));
         let Some(link) = down else { return Some(said) };

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-/// The fact that has the version of a node's Kraken. It needs feature level 4.
+/// The fact that has the version of a node's Kraken.
 pub const VERSION_PATH: &str = "/host/krakenVersion";
 /// The longest trial of a program, in milliseconds.
 pub const TRIAL_MS_MAX: u64 = 3_600_000;

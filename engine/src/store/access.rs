@@ -1,7 +1,7 @@
 //! Roles held against reads and writes of objects.
 //!
 //! A store can be seen through a [`View`]. It then answers as if what the caller may not read did
-//! not exist, and refuses what they may not do. Apply and dry runs use the same one.
+//! not exist, and refuses what they may not do. Writes and plans use the same one.
 
 mod changes;
 mod checks;
@@ -12,14 +12,14 @@ mod templates;
 
 use std::sync::Arc;
 
+pub use self::paths::may_open;
 pub(super) use self::paths::names_secret;
-pub use self::paths::{may_change_files, may_open};
 use super::{Freeze, Scope, Store, freeze::scopes, history::Record, restore::NEEDS_ADMIN};
 use crate::model::{
     command::{Command, Op, Proposal, Refusal, Targets},
     id::{Name, Uid},
     object::{Object, ObjectRef},
-    security::{Mode, SECURITY_LEVEL, Security, Verb, View},
+    security::{Mode, Security, Verb, View},
 };
 
 /// What stands for an object that the caller may not see.
@@ -37,7 +37,7 @@ impl Store {
 
     /// The store as a caller sees it.
     pub fn seen_by(&self, view: Arc<View>) -> Self {
-        Self { view: Some(view), is_admitting: true, ..self.clone() }
+        Self { view: Some(view), ..self.clone() }
     }
 
     /// Whether an object, as it is or was, exists for who looks.
@@ -108,7 +108,7 @@ impl Store {
 
     /// The view through which a proposal is applied; none where roles are not held against it.
     pub(super) fn view_of(&self, proposal: &Proposal) -> Result<Option<Arc<View>>, Refusal> {
-        if self.level < SECURITY_LEVEL || self.view.is_some() {
+        if self.view.is_some() {
             return Ok(self.view.clone());
         }
         match (&proposal.by, &proposal.command) {

@@ -6,17 +6,15 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use super::{Store, workload::WORKLOADS_LEVEL};
+use super::Store;
 use crate::{
     model::{command::Command, manifest::Manifest, path::Pattern, workload::is_workload},
     plan::catalog::{
         overlap,
         yielding::{
-            displaces, displaces_workloads, drop_resource_parts, has_machines, without_displaced,
-            without_machines, without_site,
+            displaces, displaces_workloads, has_machines, without_displaced, without_machines,
         },
     },
-    store::{RESOURCE_LEVEL, SITE_LEVEL},
 };
 
 impl Store {
@@ -58,20 +56,11 @@ impl Store {
                 own.into()
             };
         let mut theirs = self.manifests.values();
-        if self.level < WORKLOADS_LEVEL || theirs.any(|theirs| displaces_workloads(theirs, &own)) {
+        if theirs.any(|theirs| displaces_workloads(theirs, &own)) {
             own.to_mut().retain(|manifest| !is_workload(manifest));
         }
-        if self.level < RESOURCE_LEVEL {
-            for manifest in own.to_mut() {
-                drop_resource_parts(manifest, |_| true);
-            }
-        }
         let added: Vec<_> = self.added.iter().filter_map(|it| self.manifests.get(it)).collect();
-        match added.as_slice() {
-            _ if self.level < SITE_LEVEL => without_site(&own).into(),
-            [] => own,
-            theirs => without_displaced(&own, theirs).into(),
-        }
+        if added.is_empty() { own } else { without_displaced(&own, &added).into() }
     }
 
     /// Whether a release brought it, and the member does not.

@@ -26,12 +26,10 @@ struct Rest<'a> {
     intents: Vec<&'a Intent>,
     added: Vec<&'a String>,
     ledger: &'a Ledger,
-    /// Its version and its number of keys; absent while it is unused, as earlier releases have it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    security: Option<(u64, usize)>,
-    /// The sequence number of staged rollouts; absent before the first.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    staging: Option<u64>,
+    /// Its version and its number of keys.
+    security: (u64, usize),
+    /// The sequence number of staged rollouts.
+    staging: u64,
 }
 
 /// The digest of an object.
@@ -69,10 +67,26 @@ impl Store {
             intents: self.intents.values().collect(),
             added: self.added.iter().collect(),
             ledger: self.rules.ledger(),
-            staging: (!self.staging.is_unused()).then_some(self.staging.sequence),
-            security: (!self.security.is_unused())
-                .then(|| (self.security.version, self.security.keys.len())),
+            staging: self.staging.sequence,
+            security: (self.security.version, self.security.keys.len()),
         })
+    }
+
+    /// Whether it has the records of another store besides objects and answers. This compares all
+    /// of them, and does not rely on patches.
+    pub(super) fn has_records_of(&self, other: &Self) -> bool {
+        let plain = |it: &Self| (it.cluster, it.level, it.revision, it.sequence, it.added.clone());
+        let (profiles, staging) = (&self.profiles, &self.staging);
+        plain(self) == plain(other)
+            && (self.manifests.is_shared_with(&other.manifests)
+                || self.manifests == other.manifests)
+            && (&self.freezes, &self.intents) == (&other.freezes, &other.intents)
+            && (&self.security, &self.packages) == (&other.security, &other.packages)
+            && self.rules.counts_as(&other.rules)
+            && (profiles.is_shared_with(&other.profiles)
+                || digest(&**profiles) == digest(&*other.profiles))
+            && (staging.is_shared_with(&other.staging)
+                || digest(&**staging) == digest(&*other.staging))
     }
 }
 

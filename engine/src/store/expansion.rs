@@ -9,18 +9,15 @@ use super::{
     Store, txn,
     workload::{spec::Spec, template::Template},
 };
-use crate::{
-    model::{
-        command::{Op, Target, Txn},
-        footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
-        id::{Name, Revision},
-        object::{Object, ObjectRef},
-        path::Path,
-        state::{SMALL_STATE_PATHS_MAX, State},
-        time::Millis,
-        workload::{FLAVOUR, GROUP},
-    },
-    store::SITE_LEVEL,
+use crate::model::{
+    command::{Op, Target, Txn},
+    footprint::{EXPANDED_BYTES_MAX, Footprint, OBJECT_BYTES},
+    id::{Name, Revision},
+    object::{Object, ObjectRef},
+    path::Path,
+    state::State,
+    time::Millis,
+    workload::{FLAVOUR, GROUP},
 };
 
 /// Largest footprint to which an object may grow, in bytes. It must fit one frame to its node.
@@ -45,9 +42,6 @@ pub enum Oversize {
          lower size or sizeMax, or use a smaller template"
     )]
     Replicas(ObjectRef),
-    /// More paths than a member of an earlier release can decode.
-    #[error("an object is limited to {SMALL_STATE_PATHS_MAX} paths until all members are upgraded")]
-    Paths,
 }
 
 impl Footprint for Op {
@@ -106,12 +100,6 @@ impl Store {
         let (mut bytes, mut relabelled) = (0_usize, 0);
         let mut sizes = BTreeMap::new();
         for op in &txn.ops {
-            if let Op::Put { cfg, .. } | Op::Merge { set: cfg, .. } = op
-                && self.level < SITE_LEVEL
-                && cfg.len() > SMALL_STATE_PATHS_MAX
-            {
-                return Err(Oversize::Paths);
-            }
             let (objects, count): (Vec<_>, _) = match target(op) {
                 None => (Vec::new(), 1),
                 Some(Target::One(key)) => (self.find(key).into_iter().collect(), 1),
@@ -147,7 +135,7 @@ impl Store {
     fn check_replicas(&self, txn: &Txn) -> Result<(), Oversize> {
         let (mut after, next) = (self.clone(), Revision::new(self.revision.get() + 1));
         let mut bytes = 0_usize;
-        // If apply refuses it, the proposal reports why.
+        // If admission refuses it, the proposal reports why.
         for change in txn::apply(&mut after, next, Millis::ZERO, None, txn).unwrap_or_default() {
             let size = after.replica_bytes(change.object());
             if size > change.before().map_or(0, |before| self.replica_bytes(before)) {

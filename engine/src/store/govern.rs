@@ -11,7 +11,6 @@ use crate::{
     model::{
         command::{Intent, Outcome},
         id::{AttemptId, Uid},
-        object::Object,
         time::Millis,
     },
     store::policy::{Ledger, Policy, Rules},
@@ -65,7 +64,9 @@ impl Store {
     }
 
     /// An object is there, or no longer as it was: policies count it, or do not.
-    pub(super) fn recount(&mut self, before: Option<&Object>, after: Option<&Object>) {
+    pub(super) fn recount(&mut self, change: &Change) {
+        let before = change.before().map(Arc::as_ref);
+        let after = matches!(change, Change::Put { .. }).then(|| &**change.object());
         let same = before.map(|object| &object.labels) == after.map(|object| &object.labels);
         if self.rules.is_empty() || same && before.is_some() {
             return;
@@ -108,6 +109,21 @@ impl Store {
             if let Some(object) = self.objects.get(&intent.uid) {
                 rules.adopt(object, intent, at);
             }
+        }
+    }
+
+    /// Updates the compiled policies and their counts for changed objects. The ledger stays.
+    pub(super) fn index_policies(&mut self, changes: &[Change]) {
+        let mut covers_others = false;
+        for change in changes {
+            self.recount(change);
+        }
+        for change in changes.iter().filter(|it| Policy::is(it.object())) {
+            covers_others |= matches!(change, Change::Removed(_))
+                || Arc::make_mut(&mut self.rules).put_policy(change.object());
+        }
+        if covers_others {
+            self.restore_policies(self.rules.ledger().clone());
         }
     }
 

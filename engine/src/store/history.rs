@@ -37,7 +37,7 @@ use crate::{
         object::{Object, ObjectRef},
         time::Millis,
     },
-    store::{Change, Store},
+    store::{Change, Commit, Store},
 };
 
 /// One write of Cfg, as the history keeps it.
@@ -83,6 +83,19 @@ impl Undone {
 }
 
 impl Record {
+    /// What the history keeps of a commit.
+    pub fn of(commit: &Commit) -> Self {
+        Self {
+            revision: commit.revision,
+            at: commit.at,
+            author: commit.author.clone(),
+            by: commit.by.clone(),
+            note: commit.note.clone(),
+            undone: commit.undone.clone(),
+            changes: commit.changes.iter().map(Changed::of).collect(),
+        }
+    }
+
     /// Who made the write. Earlier releases recorded only the claimed name as the author.
     pub fn caller(&self) -> String {
         caller(self.by.as_deref(), &self.author)

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ROLLOUT_LEVEL, txn::Staged};
+use super::txn::Staged;
 use crate::model::{
     batch,
     command::Refusal,
@@ -99,10 +99,7 @@ impl Staged<'_> {
     /// Refuses to destroy a protected machine together with its owner.
     fn check_not_protected(&self, uid: Uid) -> Result<(), Refusal> {
         let machine = self.current(uid).filter(|it| {
-            self.store.level >= ROLLOUT_LEVEL
-                && !it.deleting
-                && it.is_protected()
-                && self.store.workload_kind(&it.key) == Some(MACHINE)
+            !it.deleting && it.is_protected() && self.store.workload_kind(&it.key) == Some(MACHINE)
         });
         machine.map_or(Ok(()), |it| {
             let why = "it would be destroyed with its group; remove that label first, or set \
@@ -115,8 +112,7 @@ impl Staged<'_> {
     /// Whether an object is the node of a machine.
     fn is_machines_node(&self, object: &Object) -> bool {
         let owner = object.owner.and_then(|it| self.current(it));
-        self.store.level >= ROLLOUT_LEVEL
-            && object.key.is_node()
+        object.key.is_node()
             && object.label(PART_LABEL).is_some()
             && owner.is_some_and(|it| self.store.workload_kind(&it.key) == Some(MACHINE))
     }

@@ -5,6 +5,8 @@ use std::{
     sync::Arc,
 };
 
+use super::patch::{Differ, Mismatch, Patch, Patchable, Sources};
+
 /// A part of the store. A copy is as good as free; the first change after one copies the part.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Part<T>(Arc<T>);
@@ -13,6 +15,24 @@ impl<T: Clone> Part<T> {
     /// The part alone.
     pub(super) fn into_inner(self) -> T {
         Arc::unwrap_or_clone(self.0)
+    }
+}
+
+impl<T> Part<T> {
+    /// Whether neither has changed since one was copied from the other.
+    pub(super) fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl<T: Patchable> Patchable for Part<T> {
+    fn diff(old: Option<&Self>, new: &Self, differ: &mut Differ<'_>) -> Option<Patch> {
+        let is_shared = old.is_some_and(|it| it.is_shared_with(new));
+        if is_shared { None } else { T::diff(old.map(Deref::deref), new, differ) }
+    }
+
+    fn patch(old: Option<&Self>, patch: &Patch, sources: &Sources<'_>) -> Result<Self, Mismatch> {
+        T::patch(old.map(Deref::deref), patch, sources).map(Self::from)
     }
 }
 

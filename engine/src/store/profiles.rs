@@ -19,7 +19,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::merge::{Merged, add_default_states, observed_marks, overlay};
 pub(super) use self::profile::Profile;
-use super::part::Part;
+use super::patch::{
+    Differ, Mismatch, Patch, Patchable, Source, Sources, patch_fields, patch_or_keep,
+};
 use crate::{
     model::{
         expression,
@@ -55,6 +57,34 @@ pub(super) struct Profiles {
     merged: OrdMap<Layers, Arc<Merged>>,
 }
 
+patch_fields!(Profiles = Profiles::default(), { versions, current }, skip { merged });
+
+/// A new version is written as its difference from the current one.
+impl Patchable for Arc<Profile> {
+    fn diff(old: Option<&Self>, new: &Self, differ: &mut Differ<'_>) -> Option<Patch> {
+        if old == Some(new) {
+            return None;
+        }
+        let profiles = &differ.sources.records.profiles;
+        let id = profiles.current.get(&new.name);
+        let Some((id, base)) = id.and_then(|it| profiles.versions.get_key_value(it)) else {
+            return Profile::diff(old.map(Arc::as_ref), new, differ);
+        };
+        let patch = Profile::diff(Some(base), new, differ).map(Box::new);
+        Some(Patch::Like(Source::Profile(id.clone()), patch))
+    }
+
+    fn patch(old: Option<&Self>, patch: &Patch, sources: &Sources<'_>) -> Result<Self, Mismatch> {
+        let Patch::Like(Source::Profile(id), patch) = patch else {
+            return Profile::patch(old.map(Arc::as_ref), patch, sources).map(Arc::new);
+        };
+        let base = sources.records.profiles.versions.get(id);
+        let base =
+            base.ok_or_else(|| Mismatch::new(format_args!("the profile {id} is missing")))?;
+        patch_or_keep(Some(base), patch.as_deref(), sources)
+    }
+}
+
 impl Profiles {
     pub(super) fn is_empty(&self) -> bool {
         self.versions.is_empty()
@@ -75,6 +105,10 @@ impl Profiles {
                 layers.each_ref().map(|list| self.listed(list.as_ref()));
             Arc::new(Merged::of(&current, &former, &departures))
         })
+    }
+
+    fn merge_all(&self, all: &BTreeSet<Layers>) -> OrdMap<Layers, Arc<Merged>> {
+        all.iter().map(|it| (it.clone(), self.merged(it))).collect()
     }
 
     /// The effective Cfg of a node; `None` if it is the node's own.
@@ -299,20 +333,43 @@ impl Store {
         })
     }
 
+    /// The layers of all nodes, also in the earlier versions that rollouts keep.
+    fn used_layers(&self) -> BTreeSet<Layers> {
+        let nodes = self.objects.values().chain(self.staging.earlier_nodes());
+        nodes.map(|node| layers_of(&node.cfg)).collect()
+    }
+
     /// Drops the profile versions and merged states that no node refers to.
     pub(super) fn retain_used_profiles(&mut self) {
         if self.profiles.is_empty() {
             return;
         }
-        let nodes = self.objects.values().chain(self.staging.earlier_nodes());
-        let used: BTreeSet<Layers> = nodes.map(|node| layers_of(&node.cfg)).collect();
+        let used = self.used_layers();
         let mut ids: BTreeSet<&str> =
             used.iter().flatten().flatten().flat_map(Value::texts).collect();
         ids.extend(self.staging.proven_profiles());
         ids.extend(self.profiles.current.values().map(String::as_str));
         let mut kept = Profiles::clone(&self.profiles);
         kept.versions.retain(|id, _| ids.contains(id.as_str()));
-        kept.merged = used.iter().map(|it| (it.clone(), self.profiles.merged(it))).collect();
-        self.profiles = Part::from(kept);
+        kept.merged = self.profiles.merge_all(&used);
+        self.profiles = kept.into();
+    }
+
+    /// Keeps the merged states of exactly the layers that are used.
+    pub(super) fn index_profiles(&mut self) {
+        let used = if self.profiles.is_empty() { BTreeSet::new() } else { self.used_layers() };
+        self.profiles.merged = self.profiles.merge_all(&used);
+    }
+
+    /// Adds the merged states of changed nodes.
+    pub(super) fn index_profiles_of(&mut self, changes: &[Change]) {
+        if self.profiles.is_empty() {
+            return;
+        }
+        for node in changes.iter().map(Change::object).filter(|it| it.key.is_node()) {
+            for version in self.staging.held.get(&node.uid).into_iter().chain([node]) {
+                self.profiles.share(&layers_of(&version.cfg));
+            }
+        }
     }
 }

@@ -6,7 +6,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Applied, ROLLOUT_LEVEL, Store,
+    Applied, Store,
+    patch::{Keyed, patch_whole},
     txn::{self, Staged},
 };
 use crate::model::{
@@ -26,8 +27,6 @@ use crate::model::{
     value::Value,
 };
 
-/// The feature level from which there are programs.
-const PROGRAMS_LEVEL: u32 = 2;
 /// Releases of one program that are kept.
 const RELEASES_MAX: usize = 5;
 /// All packages together, in bytes.
@@ -35,6 +34,14 @@ const PACKAGES_BYTES_MAX: usize = 64 << 20;
 
 /// The releases of each program, in the order in which they were added.
 pub(super) type Packages = BTreeMap<Name, Vec<Arc<Package>>>;
+
+patch_whole!(Arc<Package>);
+
+impl Keyed for Arc<Package> {
+    fn key(&self) -> impl Ord {
+        &self.release
+    }
+}
 
 /// What an object of kind `program` says.
 struct Choice {
@@ -57,12 +64,6 @@ fn limit(what: &str, limit: usize) -> Refusal {
 }
 
 impl Store {
-    /// Refuses programs while a member could not read them.
-    pub fn check_programs_level(&self) -> Result<(), Refusal> {
-        let why = "programs need all members to be upgraded; see kraken cluster status";
-        if self.level < PROGRAMS_LEVEL { Err(Refusal::Manifest(why.to_owned())) } else { Ok(()) }
-    }
-
     /// A release that is kept.
     pub fn package(&self, module: &Name, release: &str) -> Option<&Arc<Package>> {
         self.packages.get(module)?.iter().find(|package| package.release == release)
@@ -174,8 +175,7 @@ impl Store {
         if self.packages.is_empty() || !txn.ops.iter().any(chooses) {
             let changes = txn::apply(self, index, at, by, txn)?;
             // An undo may end a rollout without changing an object.
-            let always_moves = self.level < ROLLOUT_LEVEL || proposal.command.undo().is_some();
-            return Ok(if always_moves {
+            return Ok(if proposal.command.undo().is_some() {
                 self.applied(index, changes)
             } else {
                 self.applied_if_changed(index, changes)
@@ -202,7 +202,6 @@ impl Store {
         at: Millis,
         declared: &Declarations,
     ) -> Result<Applied, Refusal> {
-        self.check_programs_level()?;
         let kind = kind_manifest();
         let is_taken = self.manifests.contains_key(&kind.module)
             || self.catalog.kind(&Name::constant(PROGRAM_KIND)).is_some();

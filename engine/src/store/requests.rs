@@ -107,6 +107,10 @@ impl Requests {
         Some(self.order.get(place)?.outcome.unpack())
     }
 
+    pub(super) fn contains(&self, request: &RequestId) -> bool {
+        self.places.contains_key(request)
+    }
+
     /// Keeps an answer to an entry of a time, and lets go of what is too old or too much.
     pub(super) fn keep(&mut self, request: RequestId, outcome: &Outcome, at: Millis) {
         self.pass_time(at);

@@ -81,7 +81,7 @@ mod tests {
             at: Millis::new(index),
             command,
         };
-        store.apply(Revision::new(index), Term::new(1), &proposal)
+        store.replicate(Revision::new(index), Term::new(1), &proposal)
     }
 
     fn store() -> Store {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{SITE_LEVEL, Store, access::forbidden};
+use super::{Store, access::forbidden};
 use crate::model::{
     command::{Proposal, Refusal},
     id::{Name, Revision},
     security::{
         Anchors, Binding, By, Class, DEFINITIONS_MAX, Grant, Identity, Issuer, Mode, NewCa,
-        Operation, Proof, Purpose, Role, SECRETS_BYTES_MAX, SECURITY_LEVEL, Secret, Security,
-        TOKEN_MS_MAX, TOKENS_MAX, Token, Verb, View,
+        Operation, Proof, Purpose, Role, SECRETS_BYTES_MAX, Secret, Security, TOKEN_MS_MAX,
+        TOKENS_MAX, Token, Verb, View,
     },
     time::Millis,
 };
@@ -26,35 +26,18 @@ fn conflict(why: impl Into<String>) -> Refusal {
 }
 
 impl Store {
-    /// What apply would say of a caller's right to a change.
+    /// What admission would say of a caller's right to a change.
     pub fn permit_change(
         &self,
         by: &By,
         operation: &Operation,
         now: Millis,
     ) -> Result<(), Refusal> {
-        self.check_security_level()?;
-        if let Operation::Issuer(_, Some(Issuer { public_client_secret: Some(_), .. })) = operation
-            && self.level < SITE_LEVEL
-        {
-            return Err(conflict(
-                "a client secret needs feature level 3; upgrade all members, and check them with \
-                 kraken cluster status",
-            ));
-        }
         let view = self.security.view(by, now).ok_or(Refusal::Unauthenticated)?;
         if matches!(operation, Operation::SecretNow(..)) {
             self.permit_urgency(&view)?;
         }
         self.security.permit(operation, by, &view)
-    }
-
-    /// Whether all members can read a change of security.
-    pub fn check_security_level(&self) -> Result<(), Refusal> {
-        if self.level < SECURITY_LEVEL {
-            return Err(conflict("not all members are upgraded yet; see kraken cluster status"));
-        }
-        Ok(())
     }
 
     /// Changes a copy, so that a refusal leaves nothing behind.

@@ -15,6 +15,7 @@ mod level3;
 mod losses;
 mod node_lists;
 mod obstacle;
+mod patches;
 mod proofs;
 mod readers;
 mod record;
@@ -64,6 +65,9 @@ use crate::{
         policy::{Policy, Position, Rules},
     },
 };
+
+/// The feature level from which rollouts keep their changes apart. Only older logs are below it.
+const ROLLOUT_LEVEL: u32 = 4;
 
 /// All held nodes and rollouts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

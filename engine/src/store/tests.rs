@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod declare;
+mod effects;
 mod freeze;
 mod kit;
 mod lists;
@@ -17,7 +18,8 @@ mod txn;
 use self::kit::{Fleet, name, node, path, state};
 use super::{requests::CachedOutcome, *};
 use crate::model::{
-    command::{Op, RequestId, Txn},
+    command::{Command, Op, Proposal, Refusal, RequestId, Txn},
+    id::Term,
     manifest::{Extension, PathSpec, Type},
     path::Path,
     state::State,

@@ -9,12 +9,11 @@ use std::{
 
 pub(super) use self::checks::check_cfg;
 use self::checks::{check_labels, check_namespace, check_preconditions, invalid, kind_of};
-use super::{Change, ROLLOUT_LEVEL, SAFETY_LEVEL, Store, freeze, tenure};
+use super::{Change, Store, freeze, tenure};
 use crate::{
     model::{
         command::{OPS_MAX, Op, Refusal, Target, Txn},
         id::{Name, Revision, Uid},
-        inherit,
         manifest::SetBy,
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         path::Path,
@@ -23,7 +22,7 @@ use crate::{
         time::Millis,
     },
     plan::catalog::KindCatalog,
-    store::policy::{POLICIES_MAX, Policy, Window},
+    store::policy::{POLICIES_MAX, Policy},
 };
 
 pub(super) fn apply(
@@ -53,7 +52,7 @@ pub(super) fn apply(
     store.permit_changes(&staged.touched)?;
     staged.follow_workloads()?;
     staged.assign_programs(false)?;
-    let profiles = staged.assign_profiles(&txn.ops, is_registration(store, by, txn))?;
+    let profiles = staged.assign_profiles(&txn.ops, is_registration(by, txn))?;
     let Staged { touched, .. } = staged;
     store.profiles = profiles;
     Ok(store.lay(touched))
@@ -61,14 +60,13 @@ pub(super) fn apply(
 
 /// Whether a member creates a node that has just attached, which a conflict between profiles must
 /// not keep out.
-fn is_registration(store: &Store, by: Option<&By>, txn: &Txn) -> bool {
-    if store.level < SAFETY_LEVEL {
-        // Members of an earlier release apply the same entries, and must get the same result.
-        return txn.note.as_deref() == Some(inherit::REGISTRATION_NOTE);
-    }
+fn is_registration(by: Option<&By>, txn: &Txn) -> bool {
     by.is_some_and(|by| by.proof == Proof::Engine)
         && matches!(txn.ops.as_slice(), [Op::Put { cfg, .. }] if cfg.is_empty())
 }
+
+/// An object to store, or `None` to remove it.
+pub(super) type Placed = (Uid, Option<Arc<Object>>);
 
 /// Decision paths of one object, as they are written.
 pub(super) struct Decided<'a> {
@@ -190,7 +188,7 @@ impl<'a> Staged<'a> {
     ) -> Result<(), Refusal> {
         let kind = self.kind(key)?;
         check_namespace(kind, key)?;
-        self.check_set(kind, key, cfg)?;
+        Self::check_set(kind, key, cfg)?;
         if self.store.view.is_some() && self.find(key).is_err() {
             self.store.permit_creation(key, labels)?;
         }
@@ -252,7 +250,7 @@ impl<'a> Staged<'a> {
     fn merge(&mut self, uid: Uid, set: &State, unset: &[Path]) -> Result<(), Refusal> {
         let mut object = self.changeable(uid)?;
         let kind = self.kind(&object.key)?;
-        self.check_set(kind, &object.key, set)?;
+        Self::check_set(kind, &object.key, set)?;
         let differs = |(path, value): &(&Path, _)| {
             kind.schema.is_derived(path) && object.cfg.get(path.as_str()) != Some(*value)
         };
@@ -353,12 +351,8 @@ impl<'a> Staged<'a> {
         if !Policy::is(object) {
             return Ok(());
         }
-        let policy = Policy::read(object)
+        Policy::read(object)
             .map_err(|(path, why)| invalid(&object.key, &Path::constant(path), why))?;
-        if self.store.level < ROLLOUT_LEVEL && policy.limits.windows.iter().any(Window::has_zone) {
-            let why = "a time zone needs feature level 4; upgrade all members first";
-            return Err(invalid(&object.key, &Path::constant("/windows"), why.to_owned()));
-        }
         let rules = &self.store.rules;
         let new = self.created.keys().filter(|key| key.kind == object.key.kind).count();
         if rules.policy(object.uid).is_none() && rules.policies().count() + new > POLICIES_MAX {
@@ -401,18 +395,30 @@ impl<'a> Staged<'a> {
 }
 
 impl Store {
+    /// Stores and removes objects, with what follows from that for intents and policies.
     pub(super) fn lay(&mut self, touched: BTreeMap<Uid, Option<Object>>) -> Vec<Change> {
+        let changes =
+            self.place(touched.into_iter().map(|it| (it.0, it.1.map(Arc::new))).collect());
+        for change in &changes {
+            if let Change::Removed(object) = change {
+                self.intents.retain(|_, intent| intent.uid != object.uid);
+            }
+            self.recount(change);
+        }
+        changes
+    }
+
+    /// Stores and removes objects, and updates their keys and owners.
+    pub(super) fn place(&mut self, touched: Vec<Placed>) -> Vec<Change> {
         let mut changes = Vec::with_capacity(touched.len());
-        for (&uid, _) in touched.iter().filter(|(_, object)| object.is_none()) {
-            if let Some(object) = self.objects.remove(&uid) {
+        for (uid, _) in touched.iter().filter(|(_, object)| object.is_none()) {
+            if let Some(object) = self.objects.remove(uid) {
                 self.keys.remove(&object.key);
                 self.disown(&object);
-                self.intents.retain(|_, intent| intent.uid != uid);
-                self.recount(Some(&object), None);
                 changes.push(Change::Removed(object));
             }
         }
-        for object in touched.into_values().flatten().map(Arc::new) {
+        for object in touched.into_iter().filter_map(|it| it.1) {
             let before = self.objects.insert(object.uid, object.clone());
             if before.is_none() {
                 self.keys.insert(&object.key, object.uid);
@@ -426,7 +432,6 @@ impl Store {
                     self.owned.insert((owner, object.uid));
                 }
             }
-            self.recount(before.as_deref(), Some(&object));
             changes.push(Change::Put { object, before });
         }
         changes.sort_by_key(|change| change.object().uid);

@@ -8,7 +8,9 @@ use std::{
 use serde::{Deserialize, Serialize, Serializer, ser::SerializeSeq as _};
 
 use super::{
-    Freeze, Store, is_level_first, level_first,
+    Freeze, Store,
+    effect::compile,
+    level_first,
     programs::Packages,
     requests::{CachedOutcome, Packed, Requests},
 };
@@ -23,8 +25,7 @@ use crate::{
         shared_values::SharedValues,
         time::Millis,
     },
-    plan::catalog::Catalog,
-    store::{SITE_LEVEL, policy::Ledger, profiles::Profiles, staging::Staging},
+    store::{policy::Ledger, profiles::Profiles, staging::Staging},
 };
 
 /// The version of this form; another one is refused.
@@ -44,6 +45,8 @@ pub(super) struct Stored {
     #[serde(default = "level_first")]
     level: u32,
     revision: Revision,
+    #[serde(default)]
+    sequence: Revision,
     objects: Vec<Arc<Object>>,
     manifests: Vec<Manifest>,
     freezes: Vec<Freeze>,
@@ -81,9 +84,9 @@ struct Writing<'a> {
     shares_revisions: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     first_ordinal: Option<u32>,
-    #[serde(skip_serializing_if = "is_level_first")]
     level: u32,
     revision: Revision,
+    sequence: Revision,
     #[serde(serialize_with = "objects")]
     objects: &'a DenseMap<Uid, Arc<Object>>,
     #[serde(serialize_with = "values")]
@@ -97,13 +100,11 @@ struct Writing<'a> {
     request_times: &'a Requests,
     added: &'a BTreeSet<String>,
     ledger: &'a Ledger,
-    #[serde(skip_serializing_if = "Security::is_unused")]
     security: &'a Security,
     #[serde(skip_serializing_if = "Packages::is_empty")]
     packages: &'a Packages,
     #[serde(skip_serializing_if = "Profiles::is_empty")]
     profiles: &'a Profiles,
-    #[serde(skip_serializing_if = "Staging::is_unused")]
     staging: &'a Staging,
     #[serde(skip_serializing_if = "SharedValues::is_empty")]
     values: SharedValues,
@@ -112,9 +113,7 @@ struct Writing<'a> {
 impl Serialize for Store {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (mut objects, mut values) = (self.objects.clone(), SharedValues::default());
-        for (index, object) in
-            self.objects.values().enumerate().filter(|_| self.level >= SITE_LEVEL)
-        {
+        for (index, object) in self.objects.values().enumerate() {
             if let Some(rest) = values.extract(index, &object.cfg) {
                 objects.insert(object.uid, Arc::new(object.with_cfg(rest)));
             }
@@ -127,6 +126,7 @@ impl Serialize for Store {
             first_ordinal: Some(self.first_ordinal).filter(|it| *it > 0),
             level: self.level,
             revision: self.revision,
+            sequence: self.sequence,
             objects: &objects,
             manifests: &self.manifests,
             freezes: &self.freezes,
@@ -180,8 +180,7 @@ impl TryFrom<Stored> for Store {
                  use the release that wrote it"
             ));
         }
-        let catalog = Catalog::build(&stored.manifests)
-            .map_err(|problems| format!("the snapshot's manifests conflict: {problems:?}"))?;
+        let catalog = compile(&stored.manifests).map_err(|it| format!("the snapshot's {it}"))?;
         for (index, path, value) in stored.values.uses() {
             let object = stored.objects.get_mut(index).ok_or("the snapshot lacks an object")?;
             Arc::make_mut(object).cfg.put(path, Some(value));
@@ -199,10 +198,11 @@ impl TryFrom<Stored> for Store {
             first_ordinal: stored.first_ordinal,
             level: stored.level,
             revision: stored.revision,
+            sequence: stored.sequence,
             keys: stored.objects.iter().map(|object| (&object.key, object.uid)).collect(),
             objects: stored.objects.into_iter().map(|object| (object.uid, object)).collect(),
             manifests: by(stored.manifests, |manifest| manifest.module.clone()).into(),
-            catalog: Arc::new(catalog),
+            catalog,
             freezes: stored.freezes,
             intents: by(stored.intents, |intent| intent.attempt.clone()).into(),
             requests: requests.collect(),
@@ -214,10 +214,9 @@ impl TryFrom<Stored> for Store {
             profiles: stored.profiles.into(),
             staging: stored.staging.into(),
             view: None,
-            is_admitting: false,
         };
         store.restore_policies(stored.ledger);
-        store.retain_used_profiles();
+        store.index_profiles();
         Ok(store)
     }
 }

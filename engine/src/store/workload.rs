@@ -26,9 +26,6 @@ use crate::{
     plan::catalog::yielding::{displaces_workloads, without_displaced},
 };
 
-/// The feature level from which there are such kinds.
-pub(super) const WORKLOADS_LEVEL: u32 = 2;
-
 /// A path, and what is wrong with it.
 pub type Fault = (String, String);
 

@@ -79,7 +79,7 @@ pub struct Context<'a> {
     pub before: Option<&'a Object>,
     /// The base URL for hooks.
     pub hook_url: Option<&'a str>,
-    /// Whether the cluster's feature level allows client certificates for hooks.
+    /// Whether the hooks of a new application get client certificates.
     pub has_certificates: bool,
     /// The time of this change.
     pub now: Millis,

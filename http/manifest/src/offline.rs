@@ -127,7 +127,7 @@ fn unrenderable(store: &Store) -> Vec<Fault> {
 fn apply(store: &mut Store, command: Command) -> Result<(), Vec<Fault>> {
     let proposal =
         Proposal { request: None, author: String::new(), at: Millis::ZERO, command, by: None };
-    match store.apply(Revision::new(store.revision().get() + 1), Term::default(), &proposal).outcome
+    match store.admit(Revision::new(store.revision().get() + 1), Term::default(), &proposal).outcome
     {
         Outcome::Applied { .. } => Ok(()),
         Outcome::Refused(refusal) => Err(vec![Fault::new(refusal)]),

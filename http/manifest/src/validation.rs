@@ -79,8 +79,8 @@ impl Sense<'_> {
         values::check(self.catalog, kind, path, value)
     }
 
-    /// Checks an expression, which has no type yet, or tagged data too early. `None` for other
-    /// values. `has_expressions` says whether the object has them if it is a profile.
+    /// Checks an expression, which has no type yet. `None` for other values. `has_expressions` says
+    /// whether the object has them if it is a profile.
     pub(crate) fn check_data(
         &self,
         (kind, has_expressions): (&Name, bool),
@@ -90,10 +90,6 @@ impl Sense<'_> {
         let (schema, is_profile) = (self.catalog.node_schema()?, self.catalog.is_profile(kind));
         let inner = if is_profile { inherit::node_path(path)? } else { path.clone() };
         (is_profile || kind.as_str() == NODE_KIND).then_some(())?;
-        let is_supported = || schema.rule_at(&Path::constant(inherit::DEPARTURES)).is_some();
-        if data::is_new(inner.as_str(), value) && !is_supported() {
-            return Some(Err("such data needs feature level 4; upgrade all members".to_owned()));
-        }
         let key = resource::split(inner.as_str()).unwrap_or_default().1;
         let is_bare = schema.resource_type(inner.as_str()).is_some()
             && [expression::WHEN, expression::FOR_EACH].contains(&key);

@@ -205,7 +205,7 @@ impl Boot {
             ca => ca?,
         };
         self.reached(node.uid, "IMAGE", None).await;
-        let mut answer = self.setup(node, claim.wants_setup).await?;
+        let mut answer = self.setup(node, claim.level).await?;
         if let Some(ca) = ca {
             answer[CA_FIELD] = ca.to_string().into();
         }

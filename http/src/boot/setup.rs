@@ -6,15 +6,13 @@ use kraken_engine::{
     model::{
         blob::BLOB,
         expression,
-        guards::guarded,
         object::Object,
-        path::Path,
         resource,
         template::{self, NodeEntry},
     },
+    store::LEVEL_MIN,
 };
 use kraken_provision::protocol::{SETUP_FIELD, Setup};
-use kraken_types::json::nest;
 use serde_json::{Value as Json, json};
 
 use super::Boot;
@@ -25,10 +23,11 @@ const APPLIED: [&str; 7] =
     ["boot", "files", "ipv4", "kernelModules", "units", "userGroups", "users"];
 
 impl Boot {
-    pub(super) async fn setup(&self, node: &Object, wants_setup: bool) -> Result<Json, Problem> {
+    pub(super) async fn setup(&self, node: &Object, level: u32) -> Result<Json, Problem> {
         let catalog = self.read(Consistency::Stale, |store| store.catalog().clone()).await?;
-        // Nothing is changed on a frozen node.
-        let Some(schema) = catalog.node_schema().filter(|_| node.frozen.is_none()) else {
+        // Nothing is changed on a frozen node, and an outdated image gets no Cfg.
+        let gets_cfg = node.frozen.is_none() && level >= LEVEL_MIN;
+        let Some(schema) = catalog.node_schema().filter(|_| gets_cfg) else {
             return Ok(json!({}));
         };
         // The agent evaluates expressions, renders Ansible's dialect, and fetches blobs.
@@ -39,12 +38,6 @@ impl Boot {
                     || node.cfg.get(&[it, BLOB].concat()).is_some())
         };
         let node = &node.with_cfg(resource::without(&node.cfg, is_left_alone));
-        if !wants_setup {
-            // The first process of an earlier release would write templates as empty files.
-            let later = resource::needing_upgrade(schema, &node.cfg);
-            let cfg = resource::without(&node.cfg, |prefix| later.contains(prefix));
-            return Ok(nest(guarded(&cfg).unwrap_or(cfg).under(&Path::constant("/files"))));
-        }
         let is_used = |word| {
             let mut files = node.cfg.below("/files/");
             files.any(|(path, source)| {
@@ -62,7 +55,6 @@ impl Boot {
         });
         let nodes =
             if is_used("nodes") { self.api.state.read(inventory).await? } else { Vec::new() };
-        let cfg = guarded(&cfg).unwrap_or(cfg);
         Ok(json!({ SETUP_FIELD: Setup { cfg, nodes } }))
     }
 }

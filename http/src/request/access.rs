@@ -1,7 +1,7 @@
 //! What every request passes before its route: may it come this way, who is it, may they ask that.
 //!
 //! Routes about objects are open to all who are known: they read through the caller's view, and
-//! apply judges what they write.
+//! admission judges what they write.
 
 mod authenticate;
 mod browsers;

@@ -14,7 +14,7 @@ use kraken_engine::{
         security::{Proof, Security, Verb, View},
         span::Micros,
     },
-    store::{Store, may_change_files},
+    store::Store,
 };
 use kraken_types::headers::{AUTHOR_HEADER, TRACEPARENT_HEADER};
 use warp::{
@@ -156,7 +156,7 @@ impl Call {
         self.caller.rights(security, self.shared.api.clock.wall())
     }
 
-    /// Keeps out of the log who may write nothing at all, and counts what apply would refuse if
+    /// Keeps out of the log who may write nothing at all, and counts what would be refused if
     /// security were required.
     async fn judge_first(&self, proposal: &Proposal) -> Result<(), Problem> {
         let (security, by) = (self.shared.api.registrar.tls().registry(), &self.caller.by);
@@ -166,18 +166,14 @@ impl Call {
         let (view, is_exempt) = (self.rights(&security)?, security.exempts(by));
         let mut verbs = view.grants.iter().flat_map(|grant| &grant.rule.verbs);
         let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit | Verb::Plan));
-        // Apply does not check the state of files, because earlier releases accepted such writes.
-        let has_files =
-            proposal.command.txn().is_some_and(|it| it.ops.iter().any(may_change_files));
-        let is_judged_by_apply = writes && (!has_files || view.is_admin());
-        if is_exempt && view.grants.is_empty() || !is_exempt && is_judged_by_apply {
+        if is_exempt && view.grants.is_empty() || !is_exempt && writes {
             return Ok(());
         }
         // In a box, or the future of every write would have room for copies of the store.
         Box::pin(self.try_out(proposal, is_exempt)).await
     }
 
-    /// Applies a proposal to a copy of the store, with the caller's rights.
+    /// Admits a proposal on a copy of the store, with the caller's rights.
     pub(crate) async fn try_out(
         &self,
         proposal: &Proposal,
@@ -188,7 +184,7 @@ impl Call {
         let (mut store, proposal) =
             (store.seen_by(self.rights(store.security())?), proposal.clone());
         let next = Revision::new(store.revision().get() + 1);
-        match offload(move || store.apply(next, Term::default(), &proposal).outcome).await? {
+        match offload(move || store.admit(next, Term::default(), &proposal).outcome).await? {
             Outcome::Refused(refusal) if !is_exempt => return Err(refusal.into()),
             Outcome::Refused(Refusal::Forbidden(why)) => self.shared.tolerate(&self.caller, why),
             _ => {}

@@ -106,7 +106,7 @@ impl From<Oversize> for Problem {
     fn from(oversize: Oversize) -> Self {
         match oversize {
             Oversize::Write => Self::BodyTooLarge { limit: EXPANDED_BYTES_MAX },
-            Oversize::Object(_) | Oversize::Paths | Oversize::Replicas(_) => {
+            Oversize::Object(_) | Oversize::Replicas(_) => {
                 Self::Invalid(vec![Fault::new(oversize)])
             }
         }

@@ -9,7 +9,7 @@ use std::{
 
 use boon::{Compiler, Schemas};
 use kraken_actors::quorum::QuorumError;
-use kraken_engine::model::{command::Command, id::Revision, workload::kinds};
+use kraken_engine::model::{id::Revision, workload::kinds};
 use serde_json::{Value as Json, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -21,7 +21,7 @@ use super::kit::{BOUND, Said, exchange, fleet, manifests, member_with, see};
 use crate::{
     problem::Problem,
     request::limits::Limits,
-    testing::{BACKUP, Fixture, proposal},
+    testing::{BACKUP, Fixture},
     v1::{
         openapi::{self, problems, table},
         routes,
@@ -396,7 +396,6 @@ async fn ask_at_the_beginning(contract: &mut Contract) {
 
 async fn ask_security(contract: &mut Contract) {
     let ((fixture, _client), none) = (fleet().await, Json::Null);
-    fixture.quorum.apply(&proposal(Command::Raise { level: 2 }));
     let issuer = json!({ "url": "http://127.0.0.1:1", "clientId": "kraken" });
     for (line, body, status) in [
         ("POST /v1/security/tokens", json!({ "for": "leaf" }), 409),
@@ -442,7 +441,6 @@ async fn ask_security(contract: &mut Contract) {
 
 async fn ask_kubeconfig(contract: &mut Contract) {
     let ((fixture, _client), none) = (fleet().await, Json::Null);
-    fixture.quorum.apply(&proposal(Command::Raise { level: 3 }));
     let workloads = vec![kinds::groups(), kinds::machines(), kinds::kubernetes()];
     fixture.declare([manifests(), workloads].concat()).await;
     contract.ask(&fixture, "PUT /v1/security/mode", &json!({ "mode": "enabled" }), 204).await;
@@ -459,7 +457,6 @@ async fn ask_kubeconfig(contract: &mut Contract) {
 
 async fn ask_site(contract: &mut Contract) {
     let ((fixture, _client), none) = (fleet().await, Json::Null);
-    fixture.quorum.apply(&proposal(Command::Raise { level: 3 }));
     fixture.declare([manifests(), vec![kraken_engine::store::policy::manifest()]].concat()).await;
     let content = json!({ "path": "/files/*/content", "type": "text", "seenBy": "nobody" });
     for (line, body) in [
@@ -478,7 +475,6 @@ async fn ask_site(contract: &mut Contract) {
     ] {
         contract.ask(&fixture, line, &body, 200).await;
     }
-    fixture.quorum.apply(&proposal(Command::Raise { level: 4 }));
     contract.ask(&fixture, "POST /v1/rollouts/p/retry", &none, 200).await;
 }
 

@@ -3,8 +3,8 @@
 use kraken_engine::{
     explain::Scene,
     model::{
-        guards::keeps_content, inherit, manifest::NODE_KIND, object::Object,
-        resource::FILE_CONTENTS, template::NodeEntry,
+        inherit, manifest::NODE_KIND, object::Object, resource::FILE_CONTENTS,
+        resource::keeps_content, template::NodeEntry,
     },
     store::Store,
 };

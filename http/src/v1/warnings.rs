@@ -234,6 +234,5 @@ pub(crate) fn of_object(store: &Store, object: &Object, dsc: &Dsc) -> Vec<String
         .flat_map(lines)
         .chain(standing.into_iter().flatten())
         .chain(power::reported(object, dsc))
-        .chain(profiles::old_agent(dsc))
         .collect()
 }

@@ -29,7 +29,8 @@ const BOND_MODES: [&str; 7] = [
 
 pub(super) fn manifest() -> Manifest {
     let step = |name| {
-        let step = MutationSpec::new(name).context(Context::Node);
+        // An outdated agent takes no orders, so its machine is power-cycled instead.
+        let step = MutationSpec::new(name).context(Context::Node).excludes("/agentOutdated = true");
         step.requires("/link = UP").requires("/power/driver known").requires("/image known")
     };
     let prefetch = step("Prefetch").changes(NEXT, "NONE", "READY").requires("/runState = SYNC");

@@ -317,7 +317,7 @@ impl Handler<Inspect> for Files {
     }
 }
 
-/// The paths of feature level 3.
+/// The paths that give way to a user's module that has one of them.
 fn sources() -> Extension {
     let spec = |key, of, doc| PathSpec::input(&format!("/files/*/{key}"), of).doc(doc);
     let derived = |key, of, doc| spec(key, of, doc).set_by(SetBy::Nobody);

@@ -96,16 +96,16 @@ impl Module for Host {
     type Config = Config;
 
     fn manifest() -> Manifest {
-        let (paths, level4) = (paths(), level4_paths());
+        let (paths, software) = (paths(), software_paths());
         paths
             .iter()
             .map(|path| path.path.as_str())
             .chain(BASE_PATHS)
-            .chain(level4.iter().map(|path| path.path.as_str()))
+            .chain(software.iter().map(|path| path.path.as_str()))
             .fold(Manifest::new("host"), Manifest::discovers)
             .doc("Discovers a machine's hardware and its condition.")
             .extension(Extension { paths, ..Extension::new("host") })
-            .extension(Extension { paths: level4, ..Extension::new(RESOURCE_EXTENSION) })
+            .extension(Extension { paths: software, ..Extension::new(RESOURCE_EXTENSION) })
             .poll(POLL_INTERVAL)
     }
 
@@ -227,8 +227,8 @@ fn paths() -> Vec<PathSpec> {
     ]
 }
 
-/// The facts that need feature level 4.
-fn level4_paths() -> Vec<PathSpec> {
+/// The facts about the distribution and the version of Kraken.
+fn software_paths() -> Vec<PathSpec> {
     let facts = [
         ("id", "The distribution, as debian or rocky."),
         ("family", "debian, rhel or suse for those and their derivatives; else its id."),

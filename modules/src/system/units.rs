@@ -443,7 +443,7 @@ impl Resource for Units {
         else {
             return Ok(());
         };
-        // At feature level 3, a tombstone has no name, and a renamed unit has a tombstone too.
+        // A tombstone in old data has no name, and a renamed unit has a tombstone too.
         let (cfg, of) = (&desired.node.cfg, Self::declaration());
         let is_bare = cfg.get(&[desired.prefix(), resource::LEAVING].concat()).is_none();
         let mut others =

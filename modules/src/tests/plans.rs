@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kraken_actors::module::Factory;
 use kraken_engine::{
     model::{id::Name, path::Path, predicate::On, schema::Schema, state::State, value::Value},
     plan::{
@@ -10,7 +11,7 @@ use kraken_engine::{
     },
 };
 
-use crate::{base, builtin, on_request};
+use crate::{base, builtin, on_request, with_system};
 
 struct Seen<'a> {
     schema: &'a Schema,
@@ -36,10 +37,12 @@ fn value(text: &str) -> Value {
 /// The names of the steps from what is seen to what is asked; `spec` as a value stands for the
 /// digest that Cfg asks for.
 fn plan(asked: &[(&str, &str)], seen: &[(&str, &str)]) -> Vec<String> {
+    plan_with(&[builtin(), on_request()].concat(), asked, seen)
+}
+
+fn plan_with(modules: &[Factory], asked: &[(&str, &str)], seen: &[(&str, &str)]) -> Vec<String> {
     let mut manifests = vec![base()];
-    manifests.extend(
-        [builtin(), on_request()].concat().iter().map(|factory| factory.manifest().clone()),
-    );
+    manifests.extend(modules.iter().map(|factory| factory.manifest().clone()));
     let catalog = Catalog::build(&manifests).unwrap();
     let kind = catalog.kind(&Name::new("node").unwrap()).unwrap();
     let mut cfg = State::new();
@@ -218,6 +221,22 @@ fn a_real_machine_that_should_be_off_is_never_started() {
         assert_eq!(plan(&asked("POWER_OFF"), &[("/physState", state)]), ["power/PowerOff"]);
     }
     assert_eq!(plan(&asked("POWER_ON"), &[("/physState", "PHYS_HANG")]), ["power/PowerCycle"]);
+}
+
+#[test]
+fn a_machine_with_an_outdated_agent_gets_its_new_image_by_a_power_cycle() {
+    let running = [("/physState", "POWER_ON"), ("/runState", "SYNC")];
+    let asked = [&running[..], &[("/power/driver", "ipmi"), ("/image", "a-2")]].concat();
+    let modules = with_system(builtin());
+    for (next, mark, first) in [
+        ("NONE", None, "boot/Prefetch"),
+        ("NONE", Some(("/agentOutdated", "true")), "power/PowerOff"),
+        ("READY", Some(("/agentOutdated", "true")), "power/PowerOff"),
+    ] {
+        let mut seen = vec![("/link", "UP"), ("/image", "a-1"), ("/boot/next", next)];
+        seen.extend(running.into_iter().chain([("/power/hold", "NONE")]).chain(mark));
+        assert_eq!(plan_with(&modules, &asked, &seen)[0], first, "{next} {mark:?}");
+    }
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl Fleet {
         self.entries += 1;
         let (author, at) = ("test".to_owned(), Millis::new(self.entries));
         let proposal = Proposal { request: None, by: None, author, at, command };
-        let applied = self.store.apply(Revision::new(self.entries), Term::new(1), &proposal);
+        let applied = self.store.replicate(Revision::new(self.entries), Term::new(1), &proposal);
         assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{:?}", applied.outcome);
     }
 
@@ -82,7 +82,7 @@ fn earlier() -> Vec<Manifest> {
     let node = manifests.iter_mut().find(|manifest| manifest.module == "node").unwrap();
     let machine = node.extensions.iter().find(|extension| is_machine(extension)).unwrap().clone();
     node.extensions.retain(|extension| !is_machine(extension));
-    node.discovers.retain(|path| path == "/link");
+    node.discovers.retain(|path| path == "/link" || path == "/agentOutdated");
     let sim = manifests.iter_mut().find(|manifest| manifest.module == "sim").unwrap();
     sim.extensions.push(machine);
     manifests

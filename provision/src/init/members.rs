@@ -12,7 +12,6 @@ use anyhow::{Context as _, Error, Result};
 use kraken_client::{Answer, Client, Settings};
 use kraken_engine::model::id::Name;
 use kraken_identity::token::{JoinToken, Seed};
-use kraken_types::json::flatten;
 use serde::{Deserialize as _, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -61,7 +60,7 @@ impl Members {
         let public = seed.public().map_err(Error::msg)?;
         let claim = Claim {
             token: self.token().await?,
-            wants_setup: true,
+            level: kraken_engine::store::LEVEL,
             nonce: public.to_string(),
             image: arguments.get("image")?.to_owned(),
             spec: arguments.get("spec")?.to_owned(),
@@ -110,11 +109,7 @@ pub(super) fn take_setup() -> Result<Setup> {
     let answer: serde_json::Value =
         serde_json::from_slice(&fs::read(FILES).context(FILES)?).context(FILES)?;
     fs::remove_file(FILES).context(FILES)?;
-    match answer.get(SETUP_FIELD) {
-        Some(setup) => Setup::deserialize(setup).context(FILES),
-        // A member of an earlier release sends only files.
-        None => Ok(Setup { cfg: flatten(&answer).map_err(Error::msg)?.set, nodes: Vec::new() }),
-    }
+    answer.get(SETUP_FIELD).map_or_else(|| Ok(Setup::default()), Setup::deserialize).context(FILES)
 }
 
 fn keep(file: &'static str, bytes: &[u8]) -> Result<()> {

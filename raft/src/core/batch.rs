@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{FORWARDED_MAX, PROPOSALS_MAX, limit::Permit, propose::Missed};
-use crate::types::Data;
+use crate::types::Proposed;
 
 /// Proposals in a batch. One that is full when the last has left follows it at once.
 const BATCH_MAX: usize = 256;
@@ -24,12 +24,12 @@ pub(super) struct Proposer {
     _permit: Permit,
 }
 
-pub(super) type Batch = Vec<(Data, Proposer)>;
+pub(super) type Batch = Vec<(Proposed, Proposer)>;
 
 /// Where proposals are handed in.
-pub(super) struct Queue(mpsc::Sender<(Data, Proposer)>);
+pub(super) struct Queue(mpsc::Sender<(Proposed, Proposer)>);
 /// Where they are taken out.
-pub(super) struct Batcher(mpsc::Receiver<(Data, Proposer)>);
+pub(super) struct Batcher(mpsc::Receiver<(Proposed, Proposer)>);
 
 pub(super) fn queue() -> (Queue, Batcher) {
     let (sender, receiver) = mpsc::channel(PROPOSALS_MAX + FORWARDED_MAX);
@@ -44,7 +44,7 @@ impl Proposer {
 }
 
 impl Queue {
-    pub(super) async fn submit(&self, data: Data, permit: Permit) -> Result<Outcome, Missed> {
+    pub(super) async fn submit(&self, data: Proposed, permit: Permit) -> Result<Outcome, Missed> {
         let (answer, answered) = oneshot::channel();
         let proposer = Proposer { answer, _permit: permit };
         self.0
@@ -92,9 +92,9 @@ mod tests {
 
     use super::{super::limit::Limit, *};
 
-    fn data() -> Data {
+    fn data() -> Proposed {
         let (author, command) = (String::new(), Command::Mark);
-        Data::encode(Proposal { request: None, by: None, author, at: Millis::ZERO, command })
+        Proposed::encode(Proposal { request: None, by: None, author, at: Millis::ZERO, command })
             .unwrap()
     }
 

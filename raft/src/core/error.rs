@@ -52,6 +52,12 @@ pub enum StartError {
         /// The folder.
         path: std::path::PathBuf,
     },
+    /// The data of an earlier release cannot be converted.
+    #[error(
+        "the data of the earlier release cannot be converted, and is unchanged ({0}); save a backup \
+         with that release, and restore it with this one"
+    )]
+    Rewrite(String),
     /// The timers contradict each other.
     #[error("the timers are inconsistent: {0}")]
     Timers(String),

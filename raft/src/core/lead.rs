@@ -2,13 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use kraken_engine::{
-    model::{
-        command::{Command, Proposal},
-        time::Millis,
-    },
-    store::Store,
-};
+use kraken_engine::store::{Effect, Store};
 use openraft::{
     ChangeMembers, Precondition, RaftMetrics,
     errors::{ClientWriteError, RaftError},
@@ -18,11 +12,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{
     Node,
     change::{ASK_TIMEOUT, MEMBERS_MAX},
-    propose::prepare,
 };
 use crate::{
     transport::{Reply, Request},
-    types::{LogId, Peer, Types},
+    types::{Data, LogId, Peer, Types},
 };
 
 /// Whether a step has begun that powers off the node of this name. It goes on even if the node is
@@ -82,15 +75,7 @@ impl Node {
     async fn lead_join(&self, peer: Peer) -> Result<Reply, Reply> {
         check_peer(&self.lead_metrics()?, None, &peer)?;
         self.check_level(&peer)?;
-        let proposal = Proposal {
-            request: None,
-            by: None,
-            author: peer.name,
-            at: Millis::ZERO,
-            command: Command::Mark,
-        };
-        let data = prepare(proposal).map_err(|error| refused(error.to_string()))?;
-        match self.raft.client_write(data).await {
+        match self.raft.client_write(Data::of(Effect::default())).await {
             Ok(response) => {
                 Ok(Reply::Joined { cluster: self.cluster, member: response.log_id.index })
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::types::Data;
+use crate::types::Proposed;
 
 /// Room for proposals, by number and by size.
 pub(super) struct Limit {
@@ -25,7 +25,7 @@ impl Limit {
         Self { count: Arc::new(Semaphore::new(count)), kib: Arc::new(Semaphore::new(kib)) }
     }
 
-    pub(super) fn admit(&self, data: &Data) -> Option<Permit> {
+    pub(super) fn admit(&self, data: &Proposed) -> Option<Permit> {
         let kib = u32::try_from(data.bytes().len().div_ceil(1_024)).ok()?;
         let one = Arc::clone(&self.count).try_acquire_owned().ok()?;
         let size = Arc::clone(&self.kib).try_acquire_many_owned(kib).ok()?;

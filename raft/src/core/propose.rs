@@ -12,7 +12,7 @@ use crate::{
     codec::decode,
     entropy,
     transport::{Channel, LinkError, Reply, Request, encoded},
-    types::Data,
+    types::Proposed,
 };
 
 /// Time for the leader to answer before it is asked, or looked for, again.
@@ -135,14 +135,14 @@ impl Pauses {
 }
 
 /// Encodes a proposal, with a request id of its own where it has none.
-pub(crate) fn prepare(mut proposal: Proposal) -> Result<Data, ProposeError> {
+pub(crate) fn prepare(mut proposal: Proposal) -> Result<Proposed, ProposeError> {
     proposal.request.get_or_insert_with(entropy::request);
     let mut buffer = CappedBuffer { kept: Vec::with_capacity(1_024), bytes: 0 };
     rmp_serde::encode::write_named(&mut buffer, &proposal)
         .map_err(|error| ProposeError::Codec { why: error.to_string() })?;
     match buffer.bytes {
         bytes if bytes > PROPOSAL_BYTES_MAX => Err(ProposeError::TooLarge { bytes }),
-        _ => Ok(Data::new(buffer.kept.into(), proposal)),
+        _ => Ok(Proposed::new(buffer.kept.into(), proposal)),
     }
 }
 
@@ -169,7 +169,7 @@ impl io::Write for CappedBuffer {
 
 impl Core {
     /// Proposes until there is an outcome or the time is up.
-    pub(crate) async fn propose(&self, data: Data) -> Result<Outcome, ProposeError> {
+    pub(crate) async fn propose(&self, data: Proposed) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + self.options.timers.request;
         let permit = self.proposals.admit(&data).ok_or(ProposeError::Overloaded)?;
         let (mut pauses, mut unknown) = (Pauses::new(), false);
@@ -204,7 +204,7 @@ impl Core {
 
     async fn propose_once(
         &self,
-        data: &Data,
+        data: &Proposed,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<Outcome, Missed> {

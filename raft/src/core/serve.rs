@@ -32,7 +32,11 @@ impl Service for Core {
     fn greet(&self, hello: &Hello, proved: Option<&kraken_tls::Node>) -> Greeting {
         let refuse = |why: String| Greeting::Refused(why);
         if hello.version != VERSION {
-            return refuse(format!("protocol {} is not supported, only {VERSION}", hello.version));
+            return refuse(format!(
+                "protocol {} is not supported, only {VERSION}; these releases cannot form a quorum, \
+                 so start all members with the newer one",
+                hello.version
+            ));
         }
         let Some(node) = self.node() else {
             return refuse("this server is not a member yet".to_owned());

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeSet,
-    path::Path,
     sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -15,7 +14,7 @@ use kraken_engine::{
         quorum::Leadership,
         time::Millis,
     },
-    store::Store,
+    store::{LEVEL_MIN, Store},
 };
 use openraft::{
     ChangeMembers, RaftMetrics, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal,
@@ -146,8 +145,30 @@ impl Core {
             node.links.moves.retain(|member| node.address(member));
             if metrics.state == ServerState::Leader {
                 node.finish_change(&metrics).await;
-                node.raise_level(&metrics, self.options.level_hold.as_deref()).await;
+                self.raise_level(&metrics).await;
+            } else {
+                node.admission.release();
             }
+        }
+    }
+
+    /// Raises the feature level to what all members and learners support, unless it is held. A
+    /// member below [`LEVEL_MIN`] cannot be in the quorum, whatever it has said last.
+    async fn raise_level(&self, metrics: &RaftMetrics<Types>) {
+        let known = metrics.membership_config.nodes().map(|(_, peer)| peer.level).min();
+        let (Some(known), Some(held)) = (known, self.shared.with(Store::level)) else { return };
+        let hold = self.options.level_hold.as_deref().filter(|_| known > held);
+        let is_held = hold.is_some_and(|it| it.try_exists().unwrap_or(true));
+        let level = LEVEL_MIN.max(if is_held { held } else { known });
+        if level <= held {
+            return;
+        }
+        let (author, command) = (self.peer.address.clone(), Command::Raise { level });
+        let proposal = Proposal { request: None, by: None, author, at: Millis::ZERO, command };
+        let Ok(data) = prepare(proposal) else { return };
+        // Where it is not written it is looked at again.
+        if let Ok(Ok(_)) = timeout(LOOK_EVERY * 10, self.propose(data)).await {
+            tracing::info!(level, "every member supports a higher feature level: it is now in use");
         }
     }
 
@@ -273,24 +294,6 @@ impl Node {
             } else if silent.insert(*id) {
                 tracing::warn!(member = id, address = peer.address, "{name} does not answer");
             }
-        }
-    }
-
-    /// Raises the feature level to what all members and learners support, unless `hold` exists.
-    async fn raise_level(&self, metrics: &RaftMetrics<Types>, hold: Option<&Path>) {
-        let known = metrics.membership_config.nodes().map(|(_, peer)| peer.level).min();
-        let held = self.shared.with(Store::level);
-        let (Some(level), Some(held)) = (known, held) else { return };
-        if level <= held || hold.is_some_and(|it| it.try_exists().unwrap_or(true)) {
-            return;
-        }
-        let author = self.address(self.member).unwrap_or_default();
-        let command = Command::Raise { level };
-        let proposal = Proposal { request: None, by: None, author, at: Millis::ZERO, command };
-        let Ok(data) = prepare(proposal) else { return };
-        // Where it is not written it is looked at again.
-        if let Ok(Ok(_)) = timeout(LOOK_EVERY * 10, self.raft.client_write(data)).await {
-            tracing::info!(level, "every member supports a higher feature level: it is now in use");
         }
     }
 

@@ -1,9 +1,7 @@
-//! What becomes of a batch of proposals: the leader appends it, any other member forwards it.
+//! What becomes of a batch of proposals: the leader admits it, any other member forwards it.
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-use openraft::{errors::ClientWriteError, raft::WriteOption};
 use tokio::time::timeout;
 
 use super::{
@@ -30,32 +28,13 @@ impl Core {
 }
 
 /// Tells all that their proposals were not sent.
-fn reject(batch: Batch, missed: &Missed) {
+pub(super) fn reject(batch: Batch, missed: &Missed) {
     for (_, proposer) in batch {
         proposer.tell(Err(missed.clone()));
     }
 }
 
 impl Node {
-    async fn append(&self, batch: Batch) -> Option<()> {
-        let (entries, proposers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let mut results =
-            self.raft.client_write_many(entries, WriteOption::default()).await.ok()?;
-        for proposer in proposers {
-            let result = match results.next().await?.ok()? {
-                Ok(written) => {
-                    written.response.0.ok_or_else(|| Missed::clean("the entry was not a proposal"))
-                }
-                Err(ClientWriteError::LogEntryDiscarded(_)) => {
-                    Err(Missed::unknown("the leader changed"))
-                }
-                Err(error) => Err(Missed::clean(error.to_string())),
-            };
-            proposer.tell(result);
-        }
-        Some(())
-    }
-
     async fn forward(&self, batch: Batch) {
         let leader = self.leader().filter(|leader| *leader != self.member);
         let Some((leader, address)) = leader.and_then(|it| Some((it, self.address(it)?))) else {

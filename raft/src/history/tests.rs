@@ -13,6 +13,8 @@ use kraken_engine::{
 };
 use tempfile::TempDir;
 
+use kraken_engine::store::history::Changed;
+
 use super::*;
 
 fn shelf(folder: &Path, retention: Retention) -> Shelf {

@@ -22,9 +22,9 @@ const CACHE_BYTES_MIN: u64 = 4 << 20;
 /// Committed entries that may not be applied yet, and stay as long as there is room.
 const RECENT_ENTRIES: u64 = 32;
 
-/// What an entry costs in memory beside its proposal.
+/// What an entry costs in memory beside its effect.
 const ENTRY_OVERHEAD_BYTES: u64 = 512;
-/// How much larger a proposal is in memory, decoded beside its bytes, than its bytes.
+/// How much larger an effect is in memory, decoded beside its bytes, than its bytes.
 const DECODED_FACTOR: u64 = 3;
 
 /// Where an entry's record stands.

@@ -119,7 +119,7 @@ fn put_log_id(out: &mut Vec<u8>, kind: u8, id: LogId) {
 
 pub(super) fn put(out: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    // A payload is far below 4 GiB: proposals are limited to 8 MiB.
+    // A payload is far below 4 GiB: effects are limited to 48 MiB.
     let length = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
     let mut crc = crc32fast::Hasher::new();
     crc.update(&length);
@@ -226,7 +226,7 @@ fn parse_entry(mut payload: &[u8]) -> Option<Entry> {
     let id = parse_log_id(&mut payload)?;
     let payload = match payload.try_get_u8().ok()? {
         BLANK => Payload::Blank,
-        DATA => Payload::Normal(Data::decode(Bytes::copy_from_slice(payload)).ok()?),
+        DATA => Payload::Normal(Data::stored(Bytes::copy_from_slice(payload))),
         MEMBERSHIP => Payload::Membership(rmp_serde::from_slice::<Membership>(payload).ok()?),
         _ => return None,
     };

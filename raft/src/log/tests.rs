@@ -53,14 +53,15 @@ fn open(folder: &Path) -> Result<(Log, WriterThread), LogError> {
 }
 
 fn data(text: &str, size: usize) -> Data {
-    Data::encode(Proposal {
+    let encoded = crate::codec::encode(&Proposal {
         request: Some(RequestId("r".repeat(size).into())),
         by: None,
         author: text.to_owned(),
         at: Millis::new(1),
         command: Command::Mark,
-    })
-    .unwrap()
+    });
+    // The log does not read its entries.
+    Data::stored(encoded.unwrap())
 }
 
 fn entry(term: u64, index: u64, size: usize) -> Entry {
@@ -421,7 +422,7 @@ fn records_have_these_bytes() {
     let peer = Peer { name: "a".into(), address: "b:1".into(), ..Peer::default() };
     let membership =
         Membership::new(vec![[1].into()], std::collections::BTreeMap::from([(1, peer)])).unwrap();
-    let data = Data::decode(data("me", 2).bytes().clone()).unwrap();
+    let data = data("me", 2);
     let table: [(&str, Entry); 3] = [
         ("blank", Entry::new(log_id(1, 2), Payload::Blank)),
         ("data", Entry::new(log_id(1, 2), Payload::Normal(data))),

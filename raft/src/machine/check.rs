@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 /// Which form of digests this release makes: others are not compared with them.
-const FORM: u32 = 1;
+const FORM: u32 = 2;
 
 /// What a member held after an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

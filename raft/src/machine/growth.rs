@@ -20,7 +20,7 @@ fn nanoseconds(time: Duration) -> u64 {
 }
 
 impl Growth {
-    /// Entries and bytes of proposals.
+    /// Entries and bytes of effects.
     pub(crate) fn get(&self) -> (u64, u64) {
         (self.entries.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }

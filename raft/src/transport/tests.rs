@@ -31,7 +31,7 @@ use super::{
 use crate::{
     Bootstrap, Handle, Options,
     codec::{decode, encode},
-    types::{Data, Peer, Vote, log_id},
+    types::{Peer, Proposed, Vote, log_id},
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
@@ -56,9 +56,9 @@ async fn call(handle: &Handle, hello: Hello, request: &Request) -> Result<Reply,
     link.call(encode(request).unwrap(), LIMIT).await.map(|reply| decode(&reply).unwrap())
 }
 
-fn data() -> Data {
+fn data() -> Proposed {
     let (author, at, command) = ("test".to_owned(), Millis::ZERO, Command::Mark);
-    Data::encode(Proposal { request: None, by: None, author, at, command }).unwrap()
+    Proposed::encode(Proposal { request: None, by: None, author, at, command }).unwrap()
 }
 
 #[tokio::test]

@@ -20,13 +20,13 @@ use tokio_util::codec::LengthDelimitedCodec;
 use crate::{
     machine::{Note, Verdict},
     status::Standings,
-    types::{Data, LogId, Peer, SnapshotMeta, Types, Vote},
+    types::{LogId, Peer, Proposed, SnapshotMeta, Types, Vote},
 };
 
 /// Version of this protocol.
-pub(crate) const VERSION: u32 = 1;
-/// Largest frame in bytes: the largest proposal and what is sent along with it.
-pub(crate) const FRAME_BYTES_MAX: usize = 16 << 20;
+pub(crate) const VERSION: u32 = 2;
+/// Largest frame in bytes: the largest effect and what is sent along with it.
+pub(crate) const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Largest first frame in bytes, from somebody not yet known.
 pub(crate) const HELLO_BYTES_MAX: usize = 4 << 10;
 
@@ -87,10 +87,10 @@ pub(crate) enum Request {
     },
     SnapshotPart(serde_bytes::ByteBuf),
     SnapshotEnd,
-    Propose(Data),
+    Propose(Proposed),
     ReadIndex {
         lease: bool,
-        /// Instead, how the members stand is asked. Who does not know of that answers the index.
+        /// Instead, how the members stand is asked.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         standings: bool,
     },

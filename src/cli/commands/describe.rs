@@ -95,7 +95,7 @@ impl Args {
         let effective = effective(object, client).await?;
         let inherited = effective.as_ref().filter(|it| it.origins.values().any(|it| it != "node"));
         let (look, now) = (console.look_of(self.output.output), SystemTime::now());
-        // Scripts of earlier releases read paths from a pipe.
+        // Scripts read paths from a pipe.
         let is_default = console.is_terminal() && !self.paths;
         let by_resource = is_default || self.resources || self.diff || self.search.is_some();
         let Some(effective) = effective.as_ref().filter(|_| by_resource) else {
@@ -262,10 +262,7 @@ async fn effective(object: &ObjectView, client: &Client) -> Result<Option<Effect
     }
     let effective: Effective =
         match client.raw_get(&format!("/v1/nodes/{}?view=effective", object.name)).await {
-            // A member of an earlier release has no profiles.
-            Err(error) if matches!(error.code(), Some("bad_query" | "no_such_object")) => {
-                return Ok(None);
-            }
+            Err(error) if error.code() == Some("no_such_object") => return Ok(None),
             response => response?.json()?,
         };
     Ok(Some(effective))

@@ -1,6 +1,4 @@
-//! A fleet of release d7cf694, on a network, comes to `required` while its clients write.
-
-use std::{fs, os::unix::fs::symlink, path::Path};
+//! The data of release d7cf694, on a network, comes to `required` while its clients write.
 
 use anyhow::Result;
 use kraken_http::client::Credentials;
@@ -27,30 +25,16 @@ async fn settle(writers: Writers, edge: &Edge) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_of_d7cf694_is_secured_without_a_failed_request() -> Result<()> {
-    upgrade_and_secure(KRAKEN.as_ref()).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binary of d7cf694: run tests/upgrade"]
-async fn a_running_d7cf694_is_upgraded_and_secured_without_a_failed_request() -> Result<()> {
-    upgrade_and_secure(&Release::at(RELEASE).binary()?).await
-}
-
-async fn upgrade_and_secure(first: &Path) -> Result<()> {
     if !has_clients()? || !needs("root, to make network namespaces", is_root())? {
         return Ok(());
     }
     let place = tempfile::tempdir()?;
-    let (_sweep, program) = (Sweep::of(place.path()), place.path().join("kraken"));
-    symlink(first, &program)?;
-    let mut cluster = Release::at(RELEASE).open(&program.to_string_lossy(), place.path()).await?;
+    let _sweep = Sweep::of(place.path());
+    let mut cluster = Release::at(RELEASE).open(KRAKEN, place.path()).await?;
     let before = cluster.converged(&["n1"], BOUND).await?;
     let plain = Writers::start(2, |_| cluster.edge())?;
-    fs::remove_file(&program)?;
-    symlink(KRAKEN, &program)?;
     for node in ["m1", "m2", "m3", "n1"] {
         plain.progress(20, BOUND).await?;
-        // The old agent ends only once it has read today's declarations, which is slow.
         cluster.terminate(node, kraken_testkit::PATIENCE).await?;
         cluster.start_node(node)?;
         cluster.ready().await?;

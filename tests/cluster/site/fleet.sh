@@ -448,63 +448,6 @@ rollout_goes_on() {
   soon holds n3 conf own
 }
 
-# The agent of n1 is of an earlier release.
-old_agent() {
-  kraken label n1 role=old
-  soon profile plain role=old 'files: {plain: {content: one}}'
-  # An unoptimised agent of d7cf694 needs minutes for the declarations of a new feature level.
-  PATIENCE=400 converged n1
-  holds n1 plain one
-  profile plain role=old 'files: {plain: {content: two}, new: {template: "{{ node.name }}"}}'
-  soon holds n1 plain two
-  soon says upgrade kraken why n1
-  [[ ! -e n1/$FILES/new ]]
-  fails upgrade kraken run n1 -- true
-  content_is_kept
-}
-
-level_3_agent() {
-  kraken label n1 role=old
-  profile plain role=old 'files: {new: {template: "{{ node.name }}"}}'
-  converged n1
-  echo mine >"n1/$FILES/watched"
-  soon kraken apply -f - <<<'{kind: profile, name: watch, cfg: {selector: role=old, mode: observe,
-    node: {files: {watched: {content: ours}}}}}'
-  soon says upgrade kraken why n1
-  says 'needs an upgrade' kraken drift n1
-  kraken set n1 mode=observe modules/exec/state=STOP
-  sleep 3
-  says RUN eval 'kraken get nodes n1 -o json | jq ".. | .dsc?.modules.exec.state // empty"'
-  kraken set n1 mode- modules/exec/state-
-  content_is_kept
-  holds n1 watched mine
-}
-
-content_is_kept() {
-  echo mine >"n1/$FILES/shadow"
-  profile modes role=old 'files: {shadow: {mode: "0600"}, flag: {mode: "0600"}, beside: {content: x}}'
-  soon test -e "n1/$FILES/flag"
-  soon says 'shadow/state*DRIFTED' kraken why n1
-  holds n1 shadow mine
-}
-
-# The agent has been downgraded, and no member runs.
-downgraded_agent() {
-  for _ in 1 2; do
-    rm "n1/$FILES/beside"
-    soon holds n1 beside x
-  done
-  not grep -s ours "n1/$FILES/watched"
-  holds n1 shadow mine
-}
-
-upgraded_agent() {
-  converged n1
-  holds n1 new n1
-  holds n1 shadow mine
-  says 600 stat -c %a "n1/$FILES/shadow"
-}
-
 source "$(dirname "$0")/resources.sh"
 # A second interface does not change the address of a node.
 interfaces() {

@@ -123,10 +123,20 @@ impl Release {
 
     /// Starts a program on copies of the folders below `place`.
     pub async fn open(&self, program: &str, place: &Path) -> Result<TestCluster> {
+        let mut cluster = self.prepare(program, place)?;
+        for node in NODES {
+            cluster.start_node(node)?;
+        }
+        cluster.ready().await?;
+        Ok(cluster)
+    }
+
+    /// The same, with nothing started yet.
+    pub fn prepare(&self, program: &str, place: &Path) -> Result<TestCluster> {
         let packed = self.folder.join(FOLDERS);
         tool::run("tar", ["-xzf".as_ref(), packed.as_os_str(), "-C".as_ref(), place.as_os_str()])?;
         let data = NODES.map(|node| (node.to_owned(), place.join(node)));
-        TestCluster::start(program, &shape(data.into())).await
+        TestCluster::prepare(program, &shape(data.into()))
     }
 
     /// What whoever opened the folders answers otherwise than the release did.

@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::shell::{NEEDS_UPGRADE, Shell};
+use crate::shell::Shell;
 
 /// Most checks that run at the same time.
 const RUNNING_MAX: usize = 64;
@@ -91,8 +91,8 @@ async fn run(shell: &Shell, check: &DueCheck) -> Option<Checked> {
     Some(Checked { revision: check.revision, result, comparison })
 }
 
-/// The first resource that differs, or `None` without an answer. What cannot be compared, as on an
-/// older agent, is judged by its last poll.
+/// The first resource that differs, or `None` without an answer. What cannot be compared is judged
+/// by its last poll.
 async fn compare(shell: &Shell, node: &Name, prefixes: &[String]) -> Option<Option<String>> {
     if prefixes.is_empty() {
         return Some(None);
@@ -104,7 +104,6 @@ async fn compare(shell: &Shell, node: &Name, prefixes: &[String]) -> Option<Opti
             let differing = all.iter().find(|it| !it.1.differences.is_empty());
             Some(differing.map(|it| it.0.trim_matches('/').to_owned()))
         }
-        ShellReply::Unreachable(why) if why == NEEDS_UPGRADE => Some(None),
         _ => None,
     }
 }

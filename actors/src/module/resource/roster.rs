@@ -118,8 +118,7 @@ pub fn followers(node: &ObjectView) -> Followers {
 }
 
 fn basis(node: &ObjectView) -> Option<Basis> {
-    let is_partial =
-        [inherit::UPGRADE, inherit::CONFLICT].iter().any(|it| node.cfg.get(it).is_some());
+    let is_partial = node.cfg.get(inherit::CONFLICT).is_some();
     Some((node.uid, version(node)?, is_partial))
 }
 

@@ -402,7 +402,7 @@ impl Core {
             || if differences.is_empty() { self.digest(instance) } else { "OUTDATED".into() };
         let is_known =
             |key: &str| instance.node.dsc.contains_key([&instance.prefix, key].concat().as_str());
-        // These two paths are declared from feature level 4 on.
+        // These two paths are not in the manifests of old data.
         let flag = |key, is_set: bool| {
             let is_declared = instance.node.dsc.contains_key(resource::REFRESHABLE);
             (key, (is_set && is_declared || is_known(key)).then(|| is_set.into()))

@@ -4,7 +4,7 @@ use kraken_engine::{
     fleet::sync::{
         admission_limiter::{DEFER_MS_MAX, INSIDE_MAX},
         child::{Child, Effect},
-        frame::{Frame, Heartbeat, Refused, RefusedReason},
+        frame::{Frame, Refused, RefusedReason},
     },
     model::id::ClusterId,
 };
@@ -59,11 +59,9 @@ async fn whoever_finds_all_places_taken_is_told_when_to_come_back_and_gets_in() 
         let mut tick = tokio::time::interval(Duration::from_millis(500));
         loop {
             tick.tick().await;
-            let sent_ms = Clock::new().wall().get();
-            let beat = Heartbeat { sent_ms, seq: 0, digest: 0, assurance: None };
             for (_, writer) in &inside {
                 // One whose session has ended has no place either.
-                writer.send(&Frame::Heartbeat(beat)).ok();
+                writer.send(&Frame::Beat(1, 0)).ok();
             }
         }
     };

@@ -72,17 +72,14 @@ fn said(count: u64, said: Said) -> Answer {
 async fn greet(listener: &TcpListener, spoken_ms: u64) -> (FrameReader, FrameWriter) {
     let (stream, _) = timeout(BOUND, listener.accept()).await.unwrap().unwrap();
     let (mut reader, writer) = wire::split(kraken_tls::Stream::plain(stream).unwrap());
-    let Ok(Some((Frame::Hello(hello), _))) = reader.next().await else { panic!("no Hello") };
-    assert!(hello.takes_orders);
+    let Ok(Some((Frame::Hello(_), _))) = reader.next().await else { panic!("no Hello") };
     let welcome = Welcome {
         cluster: CLUSTER,
         uid: Some(uid()),
         hybrid_ms: spoken_ms,
-        takes_answers: true,
         spoken_ms,
         cfg_epoch: Epoch::FIRST,
-        takes_beats: false,
-        takes_calls: false,
+        level: kraken_engine::store::LEVEL,
     };
     writer.send(&Frame::Welcome(welcome)).unwrap();
     let objects = vec![ObjectDelta::Whole(Arc::new(n1(5)))];
@@ -169,12 +166,12 @@ impl Parent {
 
     fn take(&mut self, frame: Frame) {
         match frame {
-            Frame::Heartbeat(beat) => {
+            Frame::Beat(number, _) => {
                 if let Some(count) = &mut self.unanswered {
                     *count += 1;
                 } else {
                     self.beats += 1;
-                    self.writer.send(&Frame::Heartbeat(beat)).unwrap();
+                    self.writer.send(&Frame::Echo(number, None)).unwrap();
                 }
             }
             Frame::DscDelta(delta) => {

@@ -65,7 +65,7 @@ impl Crowd {
         self.index += 1;
         let at = Millis::new(self.now);
         let proposal = Proposal { request: None, by: None, author: "sim".to_owned(), at, command };
-        let applied = self.store.apply(Revision::new(self.index), Term::new(1), &proposal);
+        let applied = self.store.admit(Revision::new(self.index), Term::new(1), &proposal);
         if applied.declared {
             self.fleet.set_catalog(self.store.catalog().clone());
         }

@@ -12,7 +12,9 @@ use kraken_engine::{
         id::{AttemptId, Revision, Term},
         time::Millis,
     },
-    store::{Applied, Change, Store, digest_of, digest_of_changes, policy::usage::used},
+    store::{
+        Applied, Change, Effect, Prepared, Store, digest_of, digest_of_changes, policy::usage::used,
+    },
 };
 
 /// How often the members look whether they have a leader, in milliseconds: at most and at least.
@@ -25,7 +27,7 @@ const DEPOSED_MS: u64 = 2_500;
 pub(super) struct Quorum {
     pub(super) term: Term,
     pub(super) leader: Option<Place>,
-    log: Vec<(Term, Proposal)>,
+    log: Vec<(Term, Effect)>,
     /// Cfg with the whole log applied.
     pub(super) store: Store,
 }
@@ -87,8 +89,9 @@ impl World {
     pub(super) fn commit(&mut self, command: Command, acknowledge: bool) -> Applied {
         let (at, term) = (Millis::new(self.now), self.quorum.term);
         let proposal = Proposal { request: None, by: None, author: "ann".to_owned(), at, command };
-        self.quorum.log.push((term, proposal.clone()));
-        let applied = self.quorum.store.apply(index(self.quorum.log.len()), term, &proposal);
+        let next = index(self.quorum.log.len() + 1);
+        let Prepared { effect, applied, .. } = self.quorum.store.prepare(next, term, &proposal);
+        self.quorum.log.push((term, effect));
         let revision = self.quorum.store.revision();
         for change in &applied.changes {
             let object = change.object();
@@ -120,12 +123,14 @@ impl World {
     pub(super) fn apply(&mut self, place: Place, upto: usize) {
         while self.holders[place].applied < upto {
             let holder = &mut self.holders[place];
-            let Some((term, proposal)) = self.quorum.log.get(holder.applied) else { break };
+            let Some((term, effect)) = self.quorum.log.get(holder.applied) else { break };
             holder.applied += 1;
-            let applied = holder.store.apply(index(holder.applied), *term, proposal);
-            holder.counted ^= digest_of_changes(&applied.changes);
+            // A member that cannot apply an entry differs from the others, which is an invariant.
+            let commit = holder.store.apply(*term, effect).ok().flatten();
+            let changes = commit.map_or_default(|it| it.changes);
+            holder.counted ^= digest_of_changes(&changes);
             let revision = holder.store.revision();
-            self.learn(place, revision, applied.changes);
+            self.learn(place, revision, changes);
         }
         let held = self.holders[place].term(&self.quorum);
         if let Some(over) = self.sites[place].term().filter(|term| *term < held) {

@@ -15,7 +15,7 @@ use crate::{
     model::{
         batch,
         id::Name,
-        link::{LINK_PATH, up_link},
+        link::{is_session_path, up_link},
         mutation::{From, Instance, relied_on},
         path::Path,
         predicate::{On, Predicate},
@@ -268,7 +268,7 @@ impl Machine {
             .map(|(path, _)| path)
             .collect();
         // A link is reported once for each session, and heartbeats keep it current.
-        let is_current = |path: &Path| path.as_str() == LINK_PATH && up_link(subject.dsc).is_some();
+        let is_current = |path: &Path| is_session_path(path) && up_link(subject.dsc).is_some();
         let paths = relied_on(instance).chain(Self::jobs_evidence(instance, subject));
         paths.filter(|path| !looks.contains(path) && !is_current(path)).find(|path| {
             let discovered = kind.schema.rule(path).is_some_and(|(rule, _)| rule.discovered);

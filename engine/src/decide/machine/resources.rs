@@ -168,10 +168,10 @@ impl Resource {
 
 impl Resources {
     fn is_current(&self, subject: Subject<'_>) -> bool {
-        // Resources change without a new revision after an upgrade of the relay, when the node
-        // returns to its previous Cfg, and when expressions get other results. So does a pause.
+        // Resources change without a new revision when the node returns to its previous Cfg, and
+        // when expressions get other results. So does a pause.
         let is_same = |rest: &Arc<Object>| {
-            [inherit::UPGRADE, inherit::CONFIRM, expression::EVALUATION]
+            [inherit::CONFIRM, expression::EVALUATION]
                 .iter()
                 .all(|it| rest.cfg.get(it) == subject.object.cfg.get(it))
                 && rest.frozen == subject.object.frozen
@@ -421,7 +421,7 @@ impl Machine {
     ) {
         let is_own_node = scope.lane == Lane::Itself && subject.object.key.is_node();
         let kind = is_own_node.then(|| subject.catalog.kind(&subject.object.key.kind)).flatten();
-        // An attempt from before the feature level rose must end first: it may be for a resource.
+        // An attempt from before resources were declared must end first: it may be for a resource.
         let is_divided = |kind: &&KindCatalog| {
             self.resources.is_some() || !kind.schema.site.is_empty() && self.flight().is_none()
         };

@@ -9,6 +9,7 @@ use super::Ranking;
 use crate::model::{
     dsc::Dsc,
     id::Name,
+    link::is_outdated,
     object::{Object, ObjectRef},
     state::State,
     time::Millis,
@@ -26,11 +27,13 @@ pub(crate) struct Load {
 
 /// A node or a cluster.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Place {
     pub(crate) object: Arc<Object>,
     pub(crate) is_up: bool,
     pub(super) is_member: bool,
     pub(super) is_leaving: bool,
+    pub(super) is_outdated: bool,
     pub(super) resources: BTreeSet<String>,
     pub(super) weights: Vec<(Name, f64)>,
     pub(super) seed: u64,
@@ -105,6 +108,7 @@ impl Place {
                 .collect(),
             seed: xxhash_rust::xxh3::xxh3_64(object.key.name.as_str().as_bytes()),
             is_leaving: object.deleting || is_drained,
+            is_outdated: is_outdated(dsc),
             used: Load::default(),
             capacity,
             is_up,
@@ -131,6 +135,7 @@ impl Place {
             (it.is_up, it.is_member, it.is_leaving, it.capacity, it.object.frozen.is_some())
         };
         facts(self) == facts(other)
+            && self.is_outdated == other.is_outdated
             && (&self.object.labels, &self.resources, &self.weights)
                 == (&other.object.labels, &other.resources, &other.weights)
     }

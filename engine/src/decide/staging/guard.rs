@@ -103,7 +103,7 @@ pub(in crate::decide) fn dry_run(facts: Facts<'_>, txn: &Txn) -> (Store, Vec<Cha
     let (mut after, command) = (facts.store.clone(), Command::Txn(txn.clone()));
     let by = Some(By::new("", Proof::Owner));
     let proposal = Proposal { request: None, by, author: String::new(), at: facts.now, command };
-    let changes = after.apply(next, Term::default(), &proposal).changes;
+    let changes = after.admit(next, Term::default(), &proposal).changes;
     (after, changes)
 }
 

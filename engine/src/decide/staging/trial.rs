@@ -22,7 +22,7 @@ use crate::{
         dsc::Dsc,
         expression,
         id::{Name, Revision, Uid},
-        link::{LINK_PATH, up_link},
+        link::{LINK_PATH, is_outdated, up_link},
         manifest::NODE_KIND,
         mutation::Lane,
         object::Object,
@@ -109,7 +109,9 @@ impl<'a> Facts<'a> {
     /// Whether a held node can get a change: `Some(true)` if it is connected, `Some(false)` if its
     /// power is managed.
     pub(super) fn reach(&self, node: &Arc<Object>) -> Option<bool> {
-        let is_connected = self.is_connected(node);
+        // An outdated agent gets no change through its connection.
+        let is_outdated = self.seen.get(&node.uid).is_some_and(|it| is_outdated(it));
+        let is_connected = self.is_connected(node) && !is_outdated;
         let is_reachable =
             is_connected || self.store.effective(node).cfg.get("/physState").is_some();
         (is_reachable && !self.is_frozen(node) && !node.deleting).then_some(is_connected)

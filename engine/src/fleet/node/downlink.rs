@@ -257,6 +257,7 @@ impl Downlink {
         let older = parent.reach.attach(&node, child).map(|older| older.connection);
         let (attached, now) = (Attached { uid, node, epoch, role }, parent.clock.now());
         parent.node.withdraw_status(uid, &below.hello, parent.clock);
+        parent.node.set_outdated(uid, epoch, below.hello.is_outdated(), now);
         self.attach(&attached, parent.node, now);
         self.remember(below, parent.node);
         (self.cfg_epoch, self.resets) = (welcome.cfg_epoch, parent.node.resets);

@@ -16,6 +16,7 @@ use crate::{
             admission::{Decided, not_ready},
             child::Effect,
             frame::{Admission, Below, Frame, Hello, Refused, RefusedReason, Role},
+            levels::UPGRADABLE_LEVEL,
             lost::{Cause, RE_ATTACH_MS},
             reach::Reach,
             tests::kit::{NOW, catalog, hello, name, object, order, sighting, uid, welcome},
@@ -25,10 +26,12 @@ use crate::{
     model::{
         dsc::{HybridClock, Stamp},
         id::{Revision, SessionEpoch},
-        link::Link,
+        link::{Link, OUTDATED_PATH},
+        status::{AGENT_OUTDATED, PhaseName, Status},
         time::Millis,
     },
     plan::catalog::CATALOG_PATH,
+    store::LEVEL,
 };
 
 const UP: Uplink = Uplink::Parent(None);
@@ -86,7 +89,7 @@ impl Bench {
 
     /// `n1` says Hello in a session of this number.
     fn greet(&mut self, number: u64, role: Role) -> (Downlink, Below) {
-        let hello = Hello { epoch: SessionEpoch::new(number), takes_orders: true, ..hello(role) };
+        let hello = Hello { epoch: SessionEpoch::new(number), ..hello(role) };
         let mut downlink = Downlink::new(Connection(number), NOW);
         let actions = self.step(|parent| downlink.receive(Frame::Hello(hello), parent));
         let [Action::Admit(below)] = &actions[..] else { panic!("{actions:?}") };
@@ -113,6 +116,29 @@ impl Bench {
 
     fn happened(&mut self) -> Vec<String> {
         self.node.changes().happened.into_iter().map(|it| it.text).collect()
+    }
+}
+
+#[test]
+fn an_outdated_agent_is_not_converged_until_it_attaches_with_a_new_release() {
+    let mut bench = Bench::new("m1");
+    let (path, mut revision) = sighting("/engine/self/revision", "", 1);
+    revision.value = Some(1_i64.into());
+    let report = vec![sighting("/engine/self/phase", "Converged", 1), (path, revision)];
+    bench.node.fleet.merge(uid(1), report, NOW);
+    for (number, level, phase, reason) in [
+        (5, UPGRADABLE_LEVEL, PhaseName::Waiting, Some(AGENT_OUTDATED)),
+        (6, LEVEL, PhaseName::Converged, None),
+        (7, UPGRADABLE_LEVEL, PhaseName::Waiting, Some(AGENT_OUTDATED)),
+    ] {
+        let (mut downlink, mut below) = bench.greet(number, Role::Leaf);
+        below.hello.level = level;
+        bench.decide(&mut downlink, below, Ok((uid(1), welcome())));
+        let dsc = bench.node.fleet.dsc(uid(1));
+        let status = Status::of(&dsc).unwrap();
+        assert_eq!((status.phase, status.reason.as_deref()), (phase, reason));
+        assert_eq!(Status::phase_of(&dsc), Some(phase));
+        assert_eq!(dsc.value(OUTDATED_PATH).is_some(), reason.is_some());
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
         id::{ClusterId, Epoch, Name, SessionEpoch, Uid},
         time::Millis,
     },
+    store::LEVEL,
 };
 
 /// What became of a node that wants to be let in: as which object, or why not.
@@ -139,11 +140,9 @@ pub fn welcome(
         cluster: here.cluster,
         uid: hello.role.is_below().then_some(uid),
         hybrid_ms,
-        takes_answers: true,
-        takes_beats: true,
-        takes_calls: true,
         spoken_ms: fleet.spoken_ms(&hello.node),
         cfg_epoch: here.epoch,
+        level: LEVEL,
     })
 }
 

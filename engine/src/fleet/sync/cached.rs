@@ -4,13 +4,14 @@
 //! What is kept is never older than what was taken: it is written before a delta is acknowledged,
 //! and where it cannot be written nothing is kept at all.
 
+mod guards;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::model::{
-    guards,
     id::{ClusterId, Epoch, Revision},
     manifest::Manifest,
     object::Object,
@@ -55,11 +56,6 @@ pub enum CacheError {
 }
 
 impl CachedCfg {
-    /// An object as it is cached. After a downgrade, an earlier release starts from this cache.
-    pub(super) fn guard(object: &Arc<Object>) -> Arc<Object> {
-        guards::guard(object.clone(), None)
-    }
-
     /// As it is written: a magic word, the format, a checksum, and the rest.
     pub fn encode(&self) -> Vec<u8> {
         // Plain data always encodes.
@@ -80,6 +76,7 @@ impl CachedCfg {
         if u64::from_le_bytes(*sum) != xxh3_64(body) {
             return Err(CacheError::Damaged);
         }
-        rmp_serde::from_slice(body).map_err(CacheError::Unreadable)
+        let read: Self = rmp_serde::from_slice(body).map_err(CacheError::Unreadable)?;
+        Ok(Self { objects: read.objects.into_iter().map(guards::remove).collect(), ..read })
     }
 }

@@ -8,6 +8,7 @@
 //! | Greeting | Welcome of a leaf that lived before | Attached | Attached, Reborn, SendAll |
 //! | Greeting | Welcome to a later epoch | Attached | the same; Cfg of any revision is taken |
 //! | Greeting | Welcome to another cluster, or an earlier epoch | Detached | Close |
+//! | Greeting | Welcome of a parent that is too old | Detached | Close, see [`super::levels`] |
 //! | Greeting | Refused | Detached | Close, and Gone where the object is, Defer where it is busy |
 //! | Greeting | Refused, as another machine has its name | Detached | Close, Taken |
 //! | Greeting | another frame, or silence | Detached | Close |
@@ -19,8 +20,8 @@
 //! | Attached | ViewDelta | Attached | SetViews, ViewAck, see [`super::views`] |
 //! | Attached | DscAck | Attached | the next batch |
 //! | Attached | Resync | Attached | SendAll, and digests count afresh |
-//! | Attached | a heartbeat is due, or Ping | Attached | Beat, to older parents Heartbeat |
-//! | Attached | Echo, Heartbeat | Attached | the lease is longer, and QuorumContacts |
+//! | Attached | a heartbeat is due, or Ping | Attached | Beat |
+//! | Attached | Echo | Attached | the lease is longer, and QuorumContacts |
 //! | Attached | silence, no acknowledgements, or a frame out of place | Detached | Close |
 //! | Attached | Dispatch, Cancel, Look, or an answer to give | Attached | see [`super::orders`] |
 //! | Attached | Admitted, `arrives`, `leaves` of a relay | Attached | see [`super::below`] |
@@ -150,8 +151,6 @@ pub struct Child {
     objects: held::Held,
     outbox: Outbox,
     orders: Taken,
-    /// Whether the parent takes answers.
-    answers: bool,
     /// The latest stamp that it has offered in this life, in milliseconds.
     offered_ms: u64,
     /// The manifests that it holds, by module, if it takes any.
@@ -168,8 +167,7 @@ pub struct Child {
     pace: Pace,
     /// Whether it was assured of the quorum in this life: it counts on that.
     has_contact: bool,
-    /// Where the parent of this session takes them.
-    beats: Option<Beats>,
+    beats: Beats,
     /// Until when frames of this session may be from before its process was suspended.
     doubts_until: Millis,
     installation: Option<Installation>,
@@ -190,7 +188,6 @@ impl Child {
             objects: objects.into_iter().collect(),
             outbox: Outbox::default(),
             orders: Taken::default(),
-            answers: false,
             offered_ms: 0,
             manifests: None,
             views: 0,
@@ -199,7 +196,7 @@ impl Child {
             asked: BTreeSet::new(),
             pace: Pace::NORMAL,
             has_contact: false,
-            beats: None,
+            beats: Beats::default(),
             doubts_until: Millis::ZERO,
             installation: None,
             identity,
@@ -223,7 +220,7 @@ impl Child {
             cluster: self.cluster,
             epoch: self.cfg_epoch,
             revision: self.revision,
-            objects: self.objects.of(&self.identity.node).map(CachedCfg::guard).collect(),
+            objects: self.objects.of(&self.identity.node).cloned().collect(),
             manifests: self.manifests.iter().flatten().map(|(_, held)| held.clone()).collect(),
         })
     }
@@ -318,18 +315,14 @@ impl Child {
             revision: self.revision,
             uid: self.uid,
             labels: self.identity.labels.clone(),
-            takes_orders: true,
             cfg_epoch: self.cfg_epoch,
-            takes_views: self.identity.role.is_below(),
             declared: self.manifests.as_ref().map(|held| digests(held.values())),
             pace: self.pace,
             installation: self.installation,
             anchors: None,
             first_at: self.born.is_none().then_some(now),
-            takes_zstd: false,
-            takes_members: false,
             key: None,
-            level: Some(LEVEL),
+            level: LEVEL,
         }))]
     }
 
@@ -417,8 +410,7 @@ impl Child {
                 effects.extend(self.flush(now));
                 effects
             }
-            Frame::Heartbeat(beat) => self.echoed(Millis::new(beat.sent_ms), beat.assurance, now),
-            Frame::Echo(number, assurance) => self.echoed_number(number, assurance, now),
+            Frame::Echo(number, assurance) => self.echoed(number, assurance, now),
             Frame::Dispatch(orders) => self.ordered(orders, now),
             Frame::Cancel(recall) => vec![Effect::Recall(recall)],
             Frame::Look(look) => vec![Effect::LookAt(look)],
@@ -428,6 +420,7 @@ impl Child {
             }
             Frame::ViewAck { .. }
             | Frame::Beat(..)
+            | Frame::KeepAlive
             | Frame::Anchors(_)
             | Frame::Call(..)
             | Frame::Return(..)

@@ -22,7 +22,7 @@ pub enum ObjectDelta {
     Changed(Changed),
     /// The child no longer sees the object.
     Gone(Uid),
-    /// For a relay of feature level 3: a node's own values, and those of its profiles.
+    /// For a relay: a node's own values, and those of its profiles.
     Layered(Arc<Object>, Inherited),
 }
 

@@ -1,7 +1,7 @@
 //! The frames of the sync protocol: plain data, encoded with named fields so that later versions
 //! may add to them.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct as _};
 
 use super::{delta::ObjectDelta, pace::Pace, views::ViewDelta};
 use crate::{
@@ -47,15 +47,15 @@ pub enum Frame {
         /// The delta's number.
         seq: u64,
     },
-    /// Child to parent, and echoed back.
-    Heartbeat(Heartbeat),
-    /// Child to parent that takes it, in place of a Heartbeat: the number of this one in the
-    /// session, and the digest. Names and times would be most of it.
+    /// Child to parent, a heartbeat: its number in the session, and the digest of all observations
+    /// sent since the session began or the last Resync was answered, of each path the last.
     #[serde(rename = "b")]
     Beat(u64, u64),
     /// Parent to child: the number of the Beat that is echoed, and what an echo says of the quorum.
     #[serde(rename = "e")]
     Echo(u64, Option<QuorumContact>),
+    /// Child to parent: the child is alive, but too busy for a heartbeat.
+    KeepAlive,
     /// Parent to child: send a heartbeat now.
     Ping,
     /// Parent to child: our digests differ; send all that you hold, and count digests afresh.
@@ -85,33 +85,31 @@ pub enum Frame {
     Left(Left),
     /// Parent to a child that said which it holds: newer trust anchors.
     Anchors(Box<Anchors>),
-    /// Child to a parent that takes it: a request for a module, with its number in the session.
+    /// Child to parent: a request for a module, with its number in the session.
     Call(u64, Box<Call>),
     /// Parent to child: the answer to the call of that number.
     Return(u64, Box<Result<Response, ReachError>>),
-    /// Parent to a child of feature level 3: a request of `kraken run` or `logs`, with a number.
+    /// Parent to child: a request of `kraken run` or `logs`, with a number.
     Shell(u64, Box<ShellCall>),
     /// Child to parent: the reply to the request of that number.
     ShellReply(u64, Box<ShellReply>),
-    /// Member that has a leader to a child that takes it: the sync addresses of all members.
+    /// Member that has a leader to a leaf or relay: the sync addresses of all members.
     Members(Vec<String>),
     /// Child to parent, in place of a Hello: do you have a leader?
     AskLeader,
-    /// The answer; a relay gives that of its parent. A child that takes the members also gets it
-    /// unasked when it changes. A list of members implies `true`.
+    /// The answer; a relay gives that of its parent. A leaf or relay also gets it unasked
+    /// when it changes. A list of members implies `true`.
     HasLeader(bool),
 }
 
 impl Frame {
     /// Says that a parent lives, but is busy. It acknowledges nothing and renews no lease, and
-    /// children of all releases wait for another [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
+    /// children wait for another [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
     pub const PARENT_BUSY: Self = Self::DscAck { seq: 0 };
-    /// Says that a child lives: it acknowledges nothing.
-    pub const CHILD_KEEPALIVE: Self = Self::ViewAck { seq: 0 };
 
     /// Whether it is a child's heartbeat.
     pub fn is_heartbeat(&self) -> bool {
-        matches!(self, Self::Heartbeat(_) | Self::Beat(..))
+        matches!(self, Self::Beat(..))
     }
 }
 
@@ -156,7 +154,6 @@ pub struct Left {
 
 /// What a child says first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent capabilities")]
 pub struct Hello {
     /// [`PROTOCOL_VERSION`](super::PROTOCOL_VERSION).
     pub version: u32,
@@ -174,15 +171,9 @@ pub struct Hello {
     pub uid: Option<Uid>,
     /// The labels that it would be registered with.
     pub labels: Labels,
-    /// Whether it takes orders.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_orders: bool,
     /// The epoch of the Cfg that it holds.
     #[serde(default = "Epoch::first", skip_serializing_if = "Epoch::is_first")]
     pub cfg_epoch: Epoch,
-    /// Whether it takes views.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_views: bool,
     /// The manifests that it holds, by their digests; absent: it takes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declared: Option<Digests>,
@@ -198,19 +189,13 @@ pub struct Hello {
     /// The key that it has proved. Its parent sets this, whatever the child has said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Fingerprint>,
-    /// The feature level of its release; absent before level 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level: Option<u32>,
+    /// The feature level of its release; 0 if it sends none. See [`super::levels`].
+    #[serde(default)]
+    pub level: u32,
     /// The child's time, if its process has had no session yet. Its reports with older stamps are
     /// from an earlier process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_at: Option<Millis>,
-    /// Whether its connection reads frames that are compressed with zstd.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_zstd: bool,
-    /// Whether it takes the list of members.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_members: bool,
 }
 
 /// What a child is.
@@ -245,7 +230,7 @@ impl Role {
 }
 
 /// What a parent answers to a Hello that it accepts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Welcome {
     /// The cluster.
     pub cluster: ClusterId,
@@ -253,21 +238,33 @@ pub struct Welcome {
     pub uid: Option<Uid>,
     /// Beyond every stamp that the parent holds of the child: its clock starts here.
     pub hybrid_ms: u64,
-    /// Whether the parent takes answers about orders.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_answers: bool,
     /// The latest stamp that the parent holds in the child's name of the child's object; 0: none.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub spoken_ms: u64,
     /// The epoch of the Cfg that it will send.
-    #[serde(default = "Epoch::first", skip_serializing_if = "Epoch::is_first")]
+    #[serde(default = "Epoch::first")]
     pub cfg_epoch: Epoch,
-    /// Whether the parent takes Beats.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_beats: bool,
-    /// Whether the parent takes Calls. A relay that does not know this drops it.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub takes_calls: bool,
+    /// The feature level of the parent's release; 0 if it, or a relay on the way, sends none.
+    #[serde(default)]
+    pub level: u32,
+}
+
+impl Serialize for Welcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Without these, an agent of feature level 4 sends a heartbeat that cannot be decoded here,
+        // and does not ask for the secrets of its cached Cfg.
+        const CONSTANTS: [&str; 3] = ["takes_answers", "takes_beats", "takes_calls"];
+        let Self { cluster, uid, hybrid_ms, spoken_ms, cfg_epoch, level } = self;
+        let mut fields = serializer.serialize_struct("Welcome", 6 + CONSTANTS.len())?;
+        fields.serialize_field("cluster", cluster)?;
+        fields.serialize_field("uid", uid)?;
+        fields.serialize_field("hybrid_ms", hybrid_ms)?;
+        fields.serialize_field("spoken_ms", spoken_ms)?;
+        fields.serialize_field("cfg_epoch", cfg_epoch)?;
+        fields.serialize_field("level", level)?;
+        CONSTANTS.into_iter().try_for_each(|name| fields.serialize_field(name, &true))?;
+        fields.end()
+    }
 }
 
 /// What a parent answers to a Hello that it does not accept.
@@ -283,7 +280,7 @@ pub struct Refused {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RefusedReason {
-    /// Another protocol version.
+    /// Another protocol version, or a release that is too old.
     Version,
     /// The child holds Cfg of another cluster, or of a later epoch.
     Cluster,
@@ -352,20 +349,4 @@ fn is_false(truth: &bool) -> bool {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
 fn is_zero(number: &u64) -> bool {
     *number == 0
-}
-
-/// A sign of life, with what is needed to find a divergence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heartbeat {
-    /// The child's clock when it sent this; echoed.
-    pub sent_ms: u64,
-    /// The last delta sent before this.
-    pub seq: u64,
-    /// Digest of all observations sent since the session began, or since the last Resync was
-    /// answered; of each path the last.
-    pub digest: u64,
-    /// In an echo: that the quorum has the Cfg that was sent before this, for a child that needs to
-    /// know.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub assurance: Option<QuorumContact>,
 }

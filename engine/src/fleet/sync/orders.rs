@@ -18,7 +18,7 @@
 //! |---|---|---|
 //! | attached, the child takes orders | `dispatch` | Dispatch, open until the last answer |
 //! | attached, its heartbeats are far apart, none is young | `dispatch`, `ask` | kept: Ping |
-//! | attached, orders are kept | Heartbeat, Beat | Dispatch behind the echo |
+//! | attached, orders are kept | Beat | Dispatch behind the echo |
 //! | attached, kept too long or called back | `tick`, `recall` | Declined, if no copy went |
 //! | not attached, full, or silent at a heartbeat a second | `dispatch` | refused |
 //! | attached | Answers, Holds of the child's own node, or of a member | Answered, Holding |

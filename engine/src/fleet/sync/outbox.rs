@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     BATCH_MS, DELTA_BYTES_MAX, DELTA_PATHS_MAX, EVENTS_FRAME_MAX, EVENTS_PENDING_MAX,
-    SIGHTING_BYTES_MAX, WINDOW_FRAMES,
-    digest::Digest,
-    frame::{DscDelta, Heartbeat},
+    SIGHTING_BYTES_MAX, WINDOW_FRAMES, digest::Digest, frame::DscDelta,
 };
 use crate::model::{
     dsc::{Observed, Sighting},
@@ -188,9 +186,8 @@ impl Outbox {
         changes
     }
 
-    pub(super) fn heartbeat(&self, now: Millis) -> Heartbeat {
-        let digest = self.digest.whole();
-        Heartbeat { sent_ms: now.get(), seq: self.sent, digest, assurance: None }
+    pub(super) fn digest(&self) -> u64 {
+        self.digest.whole()
     }
 }
 

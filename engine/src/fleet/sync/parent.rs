@@ -3,7 +3,7 @@
 //! | state | input | next | effects |
 //! |---|---|---|---|
 //! | Expecting | Hello | Asking | Greeted: the driver answers with `accept` or `refuse` |
-//! | Expecting | Hello of another version | Over | Refused, Close |
+//! | Expecting | Hello of another version, or too old | Over | Refused, Close |
 //! | Expecting, Asking | another frame, or silence | Over | Close |
 //! | Asking | `accept` | Attached | Welcome, and the CfgDelta that is due |
 //! | Asking | `refuse` | Over | Refused, Close |
@@ -11,10 +11,11 @@
 //! | Attached | `offer` of less than the child holds | Attached | waits for more: `is_behind` |
 //! | Attached | `declare`, also earlier | Attached | goes with the next CfgDelta |
 //! | Attached | `offer_views`, ViewAck | Attached | see [`super::views`] |
+//! | Attached | `offer` to an outdated child | Attached | no Cfg, see [`super::levels`] |
 //! | Attached | CfgAck | Attached | the CfgDelta that has become due |
 //! | Attached | DscDelta | Attached | Merge what the child may say, Alarm, Record, DscAck |
 //! | Attached | DscDelta of a leaf with later Cfg than this parent | Attached | waits for that |
-//! | Attached | Heartbeat, Beat | Attached | echo; Resync where the digests differ |
+//! | Attached | Beat | Attached | echo; Resync where the digests differ |
 //! | Attached | the same of a member, or on a lease | Attached | echo with an [`QuorumContact`] |
 //! | Attached | `dispatch`, `recall`, Answers, Holds | Attached | see [`super::orders`] |
 //! | Attached | Below, Left of a relay | Attached | see [`super::below`] |
@@ -30,6 +31,7 @@ mod below;
 mod cfg;
 mod judge;
 mod ordered;
+mod outdated;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -41,9 +43,8 @@ use super::{
     PROTOCOL_VERSION, WINDOW_FRAMES,
     below::Nodes,
     digest::Digest,
-    frame::{
-        Below, DscDelta, Frame, Heartbeat, Hello, Left, Refused, RefusedReason, Role, Welcome,
-    },
+    frame::{Below, DscDelta, Frame, Hello, Left, Refused, RefusedReason, Role, Welcome},
+    levels::check_child,
     orders::{DeferredOrders, Given},
     pace::{Pace, Silence},
     views::{Shown, Sights},
@@ -163,6 +164,8 @@ pub struct Session {
     withheld: Vec<Uid>,
     /// When it was asked for a sign of life that has not come.
     asked: Option<Millis>,
+    /// Whether the child has reported anything but links.
+    has_reported: bool,
 }
 
 impl Session {
@@ -199,6 +202,7 @@ impl Session {
             ungathered: BTreeMap::new(),
             withheld: Vec::new(),
             asked: None,
+            has_reported: false,
         }
     }
 
@@ -252,6 +256,9 @@ impl Session {
             self.phase = Phase::Asking { since: now };
             return self.refuse(RefusedReason::Version, text);
         }
+        if let Err(Refused { reason, text }) = check_child(&hello) {
+            return self.refuse(reason, text);
+        }
         self.phase = Phase::Asking { since: now };
         self.declared.clone_from(&hello.declared);
         self.hello = Some(Hello { declared: None, ..hello.clone() });
@@ -291,7 +298,7 @@ impl Session {
 
     /// What the child can count on, all Cfg up to the assurance being on the way to it before this.
     fn assurance(&self, catalog: Option<&Catalog>) -> Option<QuorumContact> {
-        let (at, revision) = self.contacts.good()?;
+        let (at, revision) = self.contacts.good().filter(|_| !self.is_outdated())?;
         let told = self.wanted.is_none() && self.offered >= revision;
         let goes = match self.role()? {
             Role::Member => true,
@@ -334,7 +341,7 @@ impl Session {
 
     /// Views follow the Cfg that they belong to.
     fn push_views(&mut self) -> Vec<Effect> {
-        let takes = self.hello.as_ref().is_some_and(|hello| hello.takes_views);
+        let takes = self.role().is_some_and(Role::is_below) && !self.is_outdated();
         let settled = self.sequence > 0 && self.acknowledged == self.sequence;
         if !takes || !settled || self.wanted.is_some() || !self.is_attached() {
             return Vec::new();
@@ -382,6 +389,7 @@ impl Session {
     }
 
     fn attached(&mut self, frame: Frame, authority: Authority<'_>) -> Vec<Effect> {
+        self.note_report(&frame);
         match frame {
             // What the child has said so far cannot be judged before it is sent Cfg.
             Frame::CfgAck { .. } if self.sequence == 0 => Vec::new(),
@@ -407,13 +415,11 @@ impl Session {
                 Vec::new()
             }
             Frame::DscDelta(delta) => self.merge(delta, authority),
-            Frame::Heartbeat(beat) => {
-                let echo = |assurance| Frame::Heartbeat(Heartbeat { assurance, ..beat });
-                self.beat(beat.digest, echo, authority)
+            Frame::Beat(number, digest) if self.is_outdated() => {
+                self.beat_of_outdated(number, digest, authority)
             }
-            Frame::Beat(number, digest) => {
-                self.beat(digest, |assurance| Frame::Echo(number, assurance), authority)
-            }
+            Frame::Beat(number, digest) => self.beat(number, digest, authority),
+            Frame::KeepAlive => Vec::new(),
             Frame::Answers(answers) => self.answered(answers),
             Frame::Holds(holds) if self.may_answer_for(&holds.node) => {
                 vec![Effect::Holding(holds)]

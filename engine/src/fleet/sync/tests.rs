@@ -6,6 +6,7 @@ mod cached;
 mod child;
 mod delta;
 pub(in crate::fleet) mod kit;
+mod levels;
 mod link;
 mod lost;
 mod namesake;

@@ -20,7 +20,7 @@ pub struct Intent {
     pub host: Name,
     /// When it has certainly ended, in milliseconds since the Unix epoch by the leader's clock.
     pub ends_by: Millis,
-    /// Whether policies neither limit nor count it. From feature level 4.
+    /// Whether policies neither limit nor count it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exempt: bool,
 }

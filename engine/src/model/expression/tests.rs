@@ -5,10 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    model::{
-        guards,
-        resource::{Place, ResourceType, Setting},
-    },
+    model::resource::{Place, ResourceType, Setting},
     plan::catalog::Catalog,
 };
 
@@ -163,17 +160,9 @@ fn results_that_do_not_fit_fail_their_prototype() {
 }
 
 #[test]
-fn neither_a_member_nor_an_earlier_agent_acts_on_a_prototype() {
+fn a_member_does_not_act_on_a_prototype() {
     let goal = schema().goal(&cfg(), false);
     assert!(goal.keys().all(|it| it.as_str().starts_with("/p/")), "{goal:?}");
-    let mut cfg = cfg();
-    cfg.put("/vars/all", Some(Tag::Plain.encode(&json!([{"a": 1}])).unwrap()));
-    cfg.put("/files/reads/template", Some("{{ vars.all }}".into()));
-    cfg.put("/files/other/template", Some("{{ vars.other }}".into()));
-    let sent = guards::guarded(&cfg).unwrap();
-    let has = |it| resource::exists(&sent, it);
-    assert_eq!(["/f/all/", "/files/reads/", "/files/other/"].map(has), [false, false, true]);
-    assert_eq!(guards::unguarded(&sent), Some(cfg));
 }
 
 mod properties {

@@ -167,7 +167,7 @@ impl PathSpec {
     }
 
     /// Sets the advice that users get if no module can change the path. It is stored in the
-    /// description, which older releases pass on.
+    /// description.
     pub fn remedy(mut self, remedy: &str) -> Self {
         self.doc = format!("{}{REMEDY}{remedy}", self.told().0);
         self

@@ -1,5 +1,5 @@
-//! The encoded form of a path's declaration. Agents and clients of earlier releases refuse unknown
-//! fields, so the field `code` is encoded as the last sentence of the description, as they expect.
+//! The encoded form of a path's declaration. The field `code` is encoded as the last sentence of
+//! the description, as stored logs and snapshots have it.
 
 use std::borrow::Cow;
 
@@ -84,7 +84,7 @@ mod tests {
         ] {
             let encoded = serde_json::to_value(&spec).unwrap();
             assert_eq!(encoded["doc"], "Ours. Writing it needs the verb run.");
-            assert_eq!(encoded.get("code"), None, "earlier releases would refuse it");
+            assert_eq!(encoded.get("code"), None, "it is in the description");
             let decoded: PathSpec = serde_json::from_value(encoded).unwrap();
             assert!(spec.is_code() && decoded.code && decoded == spec, "{spec:?}");
             assert_ne!(spec, plain().doc("Ours."));

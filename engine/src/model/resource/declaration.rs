@@ -50,7 +50,7 @@ pub struct ResourceType {
     /// The module that declares it.
     #[serde(skip)]
     pub(crate) module: String,
-    /// Whether it comes from the fixed table of earlier feature levels.
+    /// Whether it comes from the [`fixed`](super::fixed) table.
     #[serde(skip)]
     pub(crate) is_fixed: bool,
 }
@@ -234,7 +234,7 @@ impl ResourceType {
         &self.module
     }
 
-    /// Whether a module declares it, which needs feature level 4.
+    /// Whether a module declares it.
     pub fn is_declared(&self) -> bool {
         !self.is_fixed
     }

@@ -1,11 +1,11 @@
-//! The resource types of feature level 3, whose manifests declare none. Stored logs and the agents
-//! of that level depend on this table, so it never changes.
+//! The built-in resource types of manifests that declare none. Stored logs and snapshots hold such
+//! manifests, and must give the same result when they are read, so this table never changes.
 
 use std::sync::{Arc, LazyLock};
 
 use super::{OnLeave, ResourceType, Setting};
 
-/// The types of feature level 3.
+/// The types.
 pub static TYPES: LazyLock<[Arc<ResourceType>; 10]> = LazyLock::new(|| {
     let of = |name, module: &str| ResourceType {
         module: module.to_owned(),
@@ -32,7 +32,7 @@ pub static TYPES: LazyLock<[Arc<ResourceType>; 10]> = LazyLock::new(|| {
     types.map(|it| Arc::new(ResourceType { is_fixed: true, ..it }))
 });
 
-/// The type to which a path would belong at feature level 3.
+/// The type in this table to which a path would belong.
 pub fn type_of(path: &str) -> Option<&'static Arc<ResourceType>> {
     let top = super::type_name(path);
     TYPES.iter().find(|it| it.name == top)
@@ -43,7 +43,7 @@ pub fn is_system(path: &str) -> bool {
     type_of(path).is_some_and(|it| !it.explicit_state)
 }
 
-/// Whether agents of feature level 3 recognise a leaving resource by its key `released`.
+/// Whether a type's tombstones have the key `released`. Stored ones may have no other mark.
 pub(super) fn has_released_key(name: &str) -> bool {
     matches!(name, "files" | "units")
 }

@@ -1,7 +1,6 @@
 //! The paths and mutations that follow from the declaration of a resource type.
 //!
-//! Agents and clients of earlier releases refuse unknown fields of a manifest. The declaration is
-//! therefore encoded as the one value of the path `/NAME/*/kraken.type`.
+//! The declaration is encoded as the one value of the path `/NAME/*/kraken.type`.
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    model::{guards, id::Revision, value::Value},
+    model::{id::Revision, value::Value},
     plan::catalog::Catalog,
 };
 
@@ -130,15 +130,6 @@ fn departures_follow_their_table() {
         assert_eq!(later.departures(), found);
         assert_eq!(Transition { before: &sent, ..later }.departures(), found);
     }
-}
-
-#[test]
-fn an_earlier_release_gets_neither_observed_resources_nor_new_tombstones() {
-    let all = cfg("users/a kraken.observed=true; users/b state=ABSENT kraken.leaving=true; \
-         users/c kraken.undone=@1,shell");
-    let sent = guards::guarded(&all).unwrap();
-    assert_eq!(sent.section("/users/"), cfg("users/c"));
-    assert_eq!((guards::guarded(&sent), guards::unguarded(&sent)), (None, Some(all)));
 }
 
 mod properties {

@@ -47,9 +47,9 @@ pub enum Operation {
     Issuer(Name, Option<Issuer>),
     /// Sets or deletes a secret.
     Secret(Name, Option<Secret>),
-    /// Sets a secret, and skips the stages of policies. From feature level 4.
+    /// Sets a secret, and skips the stages of policies.
     SecretNow(Name, Secret),
-    /// Makes an earlier version of a secret the current one. From feature level 4.
+    /// Makes an earlier version of a secret the current one.
     RestoreSecret {
         /// The secret.
         name: Name,

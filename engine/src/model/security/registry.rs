@@ -142,7 +142,7 @@ pub struct Issuer {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
     /// The "secret" that some providers issue to public clients. It is not confidential: anyone
-    /// who wants to log in can read it. Needs feature level 3.
+    /// who wants to log in can read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_client_secret: Option<String>,
 }

@@ -35,7 +35,7 @@ pub enum Verb {
     Grant,
     /// Read the audit, and who may do what.
     Audit,
-    /// Plan any write, without making it. It needs feature level 4.
+    /// Plan any write, without making it.
     Plan,
 }
 

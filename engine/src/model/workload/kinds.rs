@@ -1,8 +1,7 @@
 //! The declarations of these kinds. They stand here, and not with their modules, as the store and
 //! the leader go by their paths.
 
-mod level3;
-mod level4;
+mod settings;
 
 use std::time::Duration;
 
@@ -17,7 +16,6 @@ use crate::model::{
         Context, Extension, From, KindSpec, Manifest, MutationSpec, PathSpec, SeenBy, SetBy, To,
         Type::{self, Bool, Float, Text, Texts},
     },
-    resource::{RESOURCE_EXTENSION, SITE_EXTENSION},
     state::State,
     time::whole_ms,
 };
@@ -120,9 +118,8 @@ fn inherited(from: &[PathSpec]) -> Vec<PathSpec> {
 }
 
 fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest {
-    let (paths, newer, newest) = (paths.concat(), level3::paths(kind), level4::paths(kind));
-    for spec in paths.iter().chain(&newer).chain(&newest).filter(|it| it.seen_by != SeenBy::Nobody)
-    {
+    let paths = [paths.concat(), settings::paths(kind)].concat();
+    for spec in paths.iter().filter(|it| it.seen_by != SeenBy::Nobody) {
         if !manifest.discovers.contains(&spec.path) {
             manifest.discovers.push(spec.path.clone());
         }
@@ -132,12 +129,7 @@ fn with(mut manifest: Manifest, kind: &str, paths: &[Vec<PathSpec>]) -> Manifest
         namespaced: ![PROVIDER, QUOTA].contains(&kind),
         singleton_lease_ms: (kind == SOLO).then_some(15_000),
     };
-    manifest =
-        manifest.extension(Extension { paths, ..Extension::new(EXTENSION).kind(kind) }).kind(spec);
-    let levels = [(SITE_EXTENSION, newer), (RESOURCE_EXTENSION, newest)];
-    let levels = levels.into_iter().filter(|it| !it.1.is_empty());
-    let extension = |(name, paths)| Extension { paths, ..Extension::new(name).kind(kind) };
-    levels.map(extension).fold(manifest, Manifest::extension)
+    manifest.extension(Extension { paths, ..Extension::new(EXTENSION).kind(kind) }).kind(spec)
 }
 
 fn remote(kind: &str, name: &str) -> MutationSpec {

@@ -44,5 +44,5 @@ impl Properties {
 
 /// The provider that creates Kubernetes clusters: Infrastructure Manager.
 pub const OF_CLUSTERS: &str = "im";
-/// The providers that come with a program of their own. They need feature level 3.
+/// The providers that come with a program of their own.
 pub const CLOUDS: [&str; 5] = ["ec2", "openstack", "gce", "digitalocean", OF_CLUSTERS];

@@ -25,7 +25,7 @@ pub(super) struct Coupling {
     used_below: Option<BTreeSet<Path>>,
 }
 
-/// Adds the type that a path declares, or that it belongs to at feature level 3.
+/// Adds the type that a path declares, or that it belongs to by the [`fixed`] table.
 pub(super) fn add_type(
     schema: &mut Schema,
     manifest: &Manifest,

@@ -1,5 +1,8 @@
-//! What a release brings, and an earlier one did not, may have a name that people gave to something
-//! of their own: a module `power`, a path `/image`. Theirs stays, and ours is left out.
+//! The rule for name conflicts: a user's module that has a name or a path of a built-in feature
+//! stays, that feature is left out as a whole, and the rest of the release is declared.
+//!
+//! A feature is the support for machines, the workloads, the `kraken.site` part of a module, or one
+//! `kraken.resource` extension.
 
 use super::overlap;
 use crate::model::{
@@ -84,7 +87,7 @@ fn is_of_site(extension: &Extension) -> bool {
     extension.name == SITE_EXTENSION
 }
 
-/// Whether a whole module needs feature level 3.
+/// Whether a module is left out as a whole if its `kraken.site` part is.
 fn is_site_module(manifest: &Manifest) -> bool {
     let extensions = || manifest.extensions.iter();
     extensions().any(is_of_site) && extensions().all(|it| is_of_site(it) || is_of_resources(it))
@@ -94,16 +97,8 @@ fn is_of_resources(extension: &Extension) -> bool {
     extension.name == RESOURCE_EXTENSION
 }
 
-/// Whether a part of a manifest needs feature level 4.
-pub fn has_resource_parts(manifest: &Manifest) -> bool {
-    manifest.extensions.iter().any(is_of_resources)
-}
-
-/// Removes extensions of feature level 4, and all that refers to their paths.
-pub(crate) fn drop_resource_parts(
-    manifest: &mut Manifest,
-    is_dropped: impl Fn(&Extension) -> bool,
-) {
+/// Removes `kraken.resource` extensions, and all that refers to their paths.
+fn drop_resource_parts(manifest: &mut Manifest, is_dropped: impl Fn(&Extension) -> bool) {
     let dropped = manifest.extensions.extract_if(.., |it| is_of_resources(it) && is_dropped(it));
     let gone: Vec<String> = dropped.flat_map(|it| it.paths).map(|spec| spec.path).collect();
     let stays = |path: &String| !gone.contains(path);
@@ -114,12 +109,7 @@ pub(crate) fn drop_resource_parts(
     }
 }
 
-/// Manifests without anything that needs feature level 3.
-pub fn without_site(ours: &[Manifest]) -> Vec<Manifest> {
-    drop_site_parts(ours, |_| true)
-}
-
-/// Manifests without those parts of feature levels 3 and 4 whose names users have taken.
+/// Manifests without the `kraken.site` and `kraken.resource` parts whose names users have taken.
 pub fn without_displaced(ours: &[Manifest], theirs: &[&Manifest]) -> Vec<Manifest> {
     let theirs = || theirs.iter().filter(|it| !it.extensions.iter().any(is_of_site));
     let mut kept = drop_site_parts(ours, |manifest| {

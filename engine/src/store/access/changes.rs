@@ -73,7 +73,7 @@ impl Store {
 
     /// Whether writing a path needs the verb `run` too.
     pub fn needs_run(&self, key: &ObjectRef, path: &Path) -> bool {
-        is_code(&self.catalog, key, path) || self.is_admitting && is_file_state(key, path)
+        is_code(&self.catalog, key, path) || is_file_state(key, path)
     }
 
     /// Whether it needs `manage` too.

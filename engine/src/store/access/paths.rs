@@ -3,14 +3,11 @@
 use crate::{
     model::{
         boot::RECORD_KIND,
-        command::Op,
         expression::PROTOTYPE,
         id::Name,
-        inherit::PROFILE_KIND,
         object::{Object, ObjectRef},
         path::Path,
         schema::PathRule,
-        state::State,
         template::CONTEXT,
     },
     plan::catalog::Catalog,
@@ -48,20 +45,6 @@ pub(super) fn is_code(catalog: &Catalog, key: &ObjectRef, path: &Path) -> bool {
 /// Whether a path removes a file or puts it back, which needs the same permission as its content.
 pub(super) fn is_file_state(key: &ObjectRef, path: &Path) -> bool {
     key.is_node() && path.as_str().starts_with("/files/") && path.as_str().ends_with("/state")
-}
-
-/// Whether an operation can change the state of a file, directly or through a profile.
-pub fn may_change_files(op: &Op) -> bool {
-    let has_files = |cfg: &State| cfg.starting_with("/files/").next().is_some();
-    match op {
-        _ if op.kind().is_some_and(|kind| kind.as_str() == PROFILE_KIND) => true,
-        Op::Put { cfg, labels, .. } => has_files(cfg) || labels.is_some(),
-        Op::Merge { set, unset, .. } => has_files(set) || !unset.is_empty(),
-        Op::Label { .. } | Op::Undo { .. } => true,
-        Op::Delete { .. } | Op::Remove { .. } | Op::Release { .. } | Op::Own { .. } | Op::Now => {
-            false
-        }
-    }
 }
 
 /// Whether a path holds the name of a secret: it is declared as `../secret` or `../secrets/*`.

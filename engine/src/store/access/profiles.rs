@@ -19,7 +19,7 @@ use crate::{
         value::Value,
     },
     store::{
-        SAFETY_LEVEL, Store,
+        Store,
         access::forbidden,
         profiles::{Profile, Profiles},
     },
@@ -96,9 +96,7 @@ impl Store {
         };
         // Ansible's dialect evaluates these too.
         let is_nested = path.starts_with("/vars/") || path.ends_with(expression::INCLUDES);
-        path.ends_with("/template")
-            || is_nested && self.level >= SAFETY_LEVEL
-            || setting().is_some_and(|it| it.template)
+        path.ends_with("/template") || is_nested || setting().is_some_and(|it| it.template)
     }
 
     /// A variable that names a secret uses it, as somebody else may add the template later.

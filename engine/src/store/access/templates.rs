@@ -13,7 +13,7 @@ use crate::{
         state::State,
         template::{self, NodeQueries},
     },
-    store::{SAFETY_LEVEL, Store},
+    store::Store,
 };
 
 impl Store {
@@ -28,7 +28,7 @@ impl Store {
             .filter_map(|(uid, after)| self.objects.get(uid).zip(after.as_ref()))
             .filter(|(before, after)| after.key.is_node() && before.labels != after.labels)
             .collect();
-        if relabelled.is_empty() || self.level < SAFETY_LEVEL || view.may(Verb::Update) {
+        if relabelled.is_empty() || view.may(Verb::Update) {
             return Ok(());
         }
         let cause = |cfg: &State| {

@@ -24,7 +24,7 @@ use crate::{
         state::State,
         value::Value,
     },
-    store::{RESOURCE_LEVEL, Store},
+    store::Store,
 };
 
 /// The versions of nodes and profiles between a revision and the present one.
@@ -266,8 +266,7 @@ impl Interim {
         store: &Store,
         wanted: impl Fn(&Object) -> bool,
     ) -> (Vec<Former>, Remains) {
-        let schema = store.catalog().node_schema().filter(|_| store.level >= RESOURCE_LEVEL);
-        let Some(schema) = schema else { return <_>::default() };
+        let Some(schema) = store.catalog().node_schema() else { return <_>::default() };
         let mut found = Found { schema, former: Vec::new(), remains: Remains::default() };
         let ends = |key: &ObjectRef| Enforced::ends(past, store, key);
         let nodes: Vec<_> = store.of_kind(NODE_KIND).map(|it| (it, ends(&it.key))).collect();

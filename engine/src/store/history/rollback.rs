@@ -15,7 +15,7 @@ use crate::{
         workload::{CLUSTER, TOSCA, is_managed},
     },
     plan::catalog::Catalog,
-    store::{RESOURCE_LEVEL, Store},
+    store::Store,
 };
 
 /// Why a revision cannot be brought back in one write.
@@ -58,13 +58,7 @@ pub fn rollback(
         if ops.is_empty() {
             continue;
         }
-        let is = match now {
-            None => Condition::Absent,
-            Some(it) if store.level >= RESOURCE_LEVEL => {
-                Condition::Written(store.written_digest(it))
-            }
-            Some(it) => Condition::Revision(it.revision),
-        };
+        let is = now.map_or(Condition::Absent, |it| Condition::Written(store.written_digest(it)));
         txn.preconditions.push(Precondition { object: key.clone(), is });
         txn.ops.extend(ops);
     }
@@ -73,7 +67,7 @@ pub fn rollback(
         return Err(Unrestorable::TooMany { count, limit: OPS_MAX });
     }
     let to = Some(past.at).filter(|it| it.get() > 0);
-    if (count > 0 || !former.is_empty()) && store.level >= RESOURCE_LEVEL {
+    if count > 0 || !former.is_empty() {
         txn.ops.push(Op::Undo { to, former, rollout: None });
     }
     Ok(txn)
@@ -88,7 +82,7 @@ pub fn rolled_back(past: &Past, store: &Store, wanted: impl Fn(&Object) -> bool)
     let (by, command) = (Some(By::new("", Proof::Owner)), Command::Txn(txn));
     let proposal = Proposal { request: None, by, author: String::new(), at: Millis::ZERO, command };
     let next = Revision::new(store.revision().get().saturating_add(1));
-    let outcome = after.apply(next, Term::default(), &proposal).outcome;
+    let outcome = after.admit(next, Term::default(), &proposal).outcome;
     (!matches!(outcome, Outcome::Refused(_))).then_some(after)
 }
 

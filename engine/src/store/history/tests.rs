@@ -78,7 +78,7 @@ impl Book {
         let note = Some(format!("note {}", self.index));
         let proposal = Proposal { request: None, by: None, author: author.clone(), at, command };
         let revision = Revision::new(self.index);
-        let applied = self.store.apply(revision, Term::new(1), &proposal);
+        let applied = self.store.replicate(revision, Term::new(1), &proposal);
         let changes: Vec<Changed> = applied.changes.iter().map(Changed::of).collect();
         if !changes.is_empty() {
             let undone = Undone::of(&proposal.command);

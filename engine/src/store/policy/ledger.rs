@@ -8,9 +8,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{
-    id::{AttemptId, Name, Revision, Uid},
-    time::Millis,
+use crate::{
+    model::{
+        id::{AttemptId, Name, Revision, Uid},
+        time::Millis,
+    },
+    store::patch::{Keyed, patch_fields, patch_shared, patch_whole},
 };
 
 /// Most intents that are remembered; beyond, the oldest closed ones go, and a new one is refused
@@ -63,6 +66,17 @@ pub struct Cover {
 struct Begun {
     base: Revision,
     uids: BTreeSet<Uid>,
+}
+
+patch_fields!(Ledger = Ledger::default(), { opened, begun });
+patch_fields!(Begun = Begun::default(), { base, uids });
+patch_shared!(Begun);
+patch_whole!(Arc<Opened>);
+
+impl Keyed for Arc<Opened> {
+    fn key(&self) -> impl Ord {
+        &self.attempt
+    }
 }
 
 impl Ledger {

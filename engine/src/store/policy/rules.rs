@@ -11,12 +11,15 @@ use super::{
     ledger::{Cover, Ledger, Opened, PLACE_HELD_MS},
     tally::Tally,
 };
-use crate::model::{
-    batch::Occupancy,
-    command::Intent,
-    id::{AttemptId, Name, Revision, Uid},
-    object::Object,
-    time::Millis,
+use crate::{
+    model::{
+        batch::Occupancy,
+        command::Intent,
+        id::{AttemptId, Name, Revision, Uid},
+        object::Object,
+        time::Millis,
+    },
+    store::patch::{patch_fields, patch_shared},
 };
 
 /// Most policies of a fleet.
@@ -33,6 +36,9 @@ pub struct Rules {
     members: BTreeMap<Uid, BTreeMap<Vec<String>, u32>>,
     ledger: Ledger,
 }
+
+patch_fields!(Rules = Rules::default(), { ledger }, skip { policies, members });
+patch_shared!(Rules);
 
 /// Something disruptive that would be begun.
 #[derive(Debug, Clone, Copy)]
@@ -130,6 +136,18 @@ impl Rules {
         limits(self) == limits(other)
     }
 
+    /// Whether they are equal, except for classes that have no objects left.
+    pub(crate) fn counts_as(&self, other: &Self) -> bool {
+        let counts = |rules: &Self| -> Vec<(Uid, Vec<String>, u32)> {
+            let all = rules.members.iter().flat_map(|(policy, classes)| {
+                classes.iter().map(|(class, count)| (*policy, class.clone(), *count))
+            });
+            all.filter(|it| it.2 > 0).collect()
+        };
+        (&self.policies, &self.ledger, counts(self))
+            == (&other.policies, &other.ledger, counts(other))
+    }
+
     /// Rules of these objects, with what was counted before.
     pub(crate) fn build<'a, I: Iterator<Item = &'a Object>>(
         objects: impl Fn() -> I,
@@ -149,7 +167,10 @@ impl Rules {
     /// covers must be counted anew.
     pub(crate) fn put_policy(&mut self, object: &Object) -> bool {
         // What is written was checked; one that an older release let pass limits nothing.
-        let Ok(policy) = Policy::read(object) else { return self.remove(object.uid) };
+        let Ok(policy) = Policy::read(object) else {
+            self.members.remove(&object.uid);
+            return self.policies.remove(&object.uid).is_some();
+        };
         let limits = policy.limits.clone();
         let before = self.policies.insert(policy.uid, policy);
         before.is_none_or(|before| before.limits != limits)

@@ -18,9 +18,10 @@ use crate::model::{
     state::State,
     value::Value,
 };
+use crate::store::patch::{patch_fields, patch_whole};
 
 /// A profile as it was at one revision.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::store) struct Profile {
     pub(in crate::store) name: Name,
     pub(in crate::store) selector: Option<Selector>,
@@ -39,6 +40,11 @@ pub(in crate::store) struct Profile {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) joined: BTreeSet<Path>,
 }
+
+patch_whole!(Selector);
+patch_fields!(Profile = Profile::of_departures(State::new()), {
+    name, selector, priority, values, resources, is_observed, default_states, joined,
+});
 
 /// A value of a profile as its nodes get it. They check the result of an expression themselves.
 fn checked(

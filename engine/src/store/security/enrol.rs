@@ -29,7 +29,7 @@ impl Store {
         Some(self.node(&Name::new(&asked.name).ok()?)?.uid)
     }
 
-    /// What apply would say to an enrolment, so that strangers write nothing into the log.
+    /// What admission would say to an enrolment, so that strangers write nothing into the log.
     pub fn check_enrolment(&self, asked: &Enrolment, now: Millis) -> Result<(), Denial> {
         if self.security.is_enrolled(asked) {
             return Ok(());

@@ -90,7 +90,7 @@ pub(crate) struct StagedChange {
 }
 
 /// A node that has a change.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Trial {
     /// The revision at which it was released.

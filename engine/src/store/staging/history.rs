@@ -39,7 +39,7 @@ pub enum Ending {
 }
 
 /// One write that a policy has rolled out.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// Its revision, which numbers the rollout.
     pub revision: Revision,

@@ -15,7 +15,7 @@ use crate::{
         schema::Schema,
         value::Value,
     },
-    store::{Change, ROLLOUT_LEVEL, Store, policy::Policy},
+    store::{Change, Store, policy::Policy, staging::ROLLOUT_LEVEL},
 };
 
 /// A node whose desired state a write has changed, each time with its own Cfg.

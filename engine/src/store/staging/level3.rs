@@ -1,5 +1,5 @@
 //! Rollouts at feature level 3, where each policy has one, and all writes join it until it is done.
-//! Members of that release apply the same entries, so none of this may change.
+//! The migration needs them to find what the nodes of such a log enforce.
 
 use std::{borrow::Cow, collections::BTreeMap, mem, sync::Arc};
 

@@ -36,8 +36,9 @@ use crate::{
         time::Millis,
     },
     store::{
-        Change, ROLLOUT_LEVEL, Store,
+        Change, Store,
         policy::{Limits, Outcome, Policy, Position, Stand},
+        staging::ROLLOUT_LEVEL,
     },
 };
 

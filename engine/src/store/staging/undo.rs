@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// An object before and after one or more writes; `None` where it does not exist.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Edit {
     pub(super) before: Version,
     pub(super) after: Version,

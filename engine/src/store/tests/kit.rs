@@ -75,7 +75,11 @@ pub(super) fn intent(uid: Uid, attempt: u64) -> Intent {
 
 impl Fleet {
     pub(super) fn new() -> Self {
-        let mut fleet = Self { store: Store::new(), index: 0, term: Term::new(3) };
+        Self::at_level(crate::store::LEVEL)
+    }
+
+    pub(super) fn at_level(level: u32) -> Self {
+        let mut fleet = Self { store: Store::at_level(level), index: 0, term: Term::new(3) };
         fleet.ask(None, Command::Found { cluster: ClusterId::new(1) });
         fleet.declare(manifest()).unwrap();
         fleet
@@ -86,14 +90,20 @@ impl Fleet {
         let at = Millis::new(self.index);
         let proposal = Proposal { request, by: None, author: "ann".to_owned(), at, command };
         let before = self.store.digest_of_objects();
-        let applied = self.store.apply(Revision::new(self.index), self.term, &proposal);
+        let applied = self.store.replicate(Revision::new(self.index), self.term, &proposal);
         let counted = before ^ digest_of_changes(&applied.changes);
         assert_eq!(counted, self.store.digest_of_objects(), "a change is not told: {proposal:?}");
         applied
     }
 
+    /// The bytes of the store if the next entry is a refusal, which only takes its number.
+    pub(super) fn after_refusal(&self) -> Vec<u8> {
+        let sequence = Revision::new(self.index + 1);
+        rmp_serde::to_vec_named(&Store { sequence, ..self.store.clone() }).unwrap()
+    }
+
     fn result(&mut self, command: Command) -> Result<Applied, Refusal> {
-        let before = rmp_serde::to_vec_named(&self.store).unwrap();
+        let before = self.after_refusal();
         let applied = self.ask(None, command);
         match applied.outcome {
             Outcome::Refused(refusal) => {

@@ -41,13 +41,12 @@ fn fleet(nodes: usize) -> Fleet {
 }
 
 fn fleet_at(level: u32, nodes: usize) -> Fleet {
-    let mut fleet = Fleet::new();
+    let mut fleet = Fleet::at_level(level);
     let files = resource::extension("files")
         .path(PathSpec::input("/files/*/content", Type::Text))
         .path(PathSpec::input("/files/*/template", Type::Text));
     let manifests =
         vec![inherit::manifest(), policy::manifest(), Manifest::new("file").extension(files)];
-    fleet.try_command(Command::Raise { level }).unwrap();
     fleet.try_command(Command::Declare { manifests }).unwrap();
     fleet.apply_txn((1..=nodes).map(|n| put("node", &format!("n{n}"), &[])).collect());
     fleet

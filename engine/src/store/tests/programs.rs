@@ -72,7 +72,6 @@ impl Fleet {
 #[test]
 fn nodes_and_declarations_follow_the_release_that_is_chosen() {
     let (mut fleet, choice) = (Fleet::with_programs(), ObjectRef::of_fleet("program", name("t")));
-    assert!(Fleet::new().install("t", "1", None).is_err(), "older members could not read it");
     for version in ["1", "2", "3", "4", "5", "6"] {
         fleet.install("t", version, None).unwrap();
     }

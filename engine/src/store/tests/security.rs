@@ -9,7 +9,7 @@ use crate::{
         id::{Epoch, Revision},
         security::{
             Authority, Binding, By, Class, DEFINITIONS_MAX, Denial, Enrolment, Fingerprint, Mode,
-            NewCa, Operation, Proof, Purpose, SECURITY_LEVEL, Secret, TOKEN_MS_MAX, Token, Verb,
+            NewCa, Operation, Proof, Purpose, Secret, TOKEN_MS_MAX, Token, Verb,
         },
         time::Millis,
     },
@@ -58,11 +58,6 @@ impl Fleet {
     pub(super) fn secured() -> Self {
         let mut fleet = Self::new();
         fleet.apply_txn(vec![Self::put("old", &[])]);
-        assert!(
-            fleet.secure(Operation::Ca(ca(&[], 1))).is_err(),
-            "older members could not read it"
-        );
-        fleet.ask(None, Command::Raise { level: SECURITY_LEVEL });
         fleet.secure(Operation::Ca(ca(&[], 1))).unwrap();
         fleet.secure(Operation::Mode(Mode::Enabled)).unwrap();
         fleet
@@ -70,19 +65,17 @@ impl Fleet {
 
     /// A refusal must leave the store as it was.
     pub(super) fn ask_as(&mut self, by: &By, command: Command) -> Result<(), Refusal> {
+        let before = self.after_refusal();
         self.index += 1;
-        let (at, before) = (Millis::new(self.index), self.store.clone());
+        let at = Millis::new(self.index);
         let proposal =
             Proposal { request: None, by: Some(by.clone()), author: String::new(), at, command };
         let Outcome::Refused(refusal) =
-            self.store.apply(Revision::new(self.index), self.term, &proposal).outcome
+            self.store.replicate(Revision::new(self.index), self.term, &proposal).outcome
         else {
             return Ok(());
         };
-        assert!(
-            rmp_serde::to_vec_named(&before).unwrap()
-                == rmp_serde::to_vec_named(&self.store).unwrap()
-        );
+        assert!(before == rmp_serde::to_vec_named(&self.store).unwrap());
         Err(refusal)
     }
 
@@ -377,14 +370,4 @@ fn a_new_root_key_leaves_no_secret_behind_and_all_is_kept_in_a_snapshot() {
         rmp_serde::from_slice(&rmp_serde::to_vec_named(&fleet.store).unwrap()).unwrap();
     assert_eq!(read.security(), fleet.store.security());
     assert_eq!(read.in_epoch(Epoch::new(2), Revision::new(999)).security().anchors.version, 999);
-}
-
-#[test]
-fn a_client_secret_is_stored_only_when_all_members_can_read_it() {
-    let issuer = json!({ "url": "here", "clientId": "", "publicClientSecret": "s" });
-    let set = Operation::Issuer(name("corp"), serde_json::from_value(issuer).unwrap());
-    let mut fleet = Fleet::secured();
-    assert!(fleet.secure(set.clone()).unwrap_err().to_string().contains("feature level 3"));
-    fleet.ask(None, Command::Raise { level: crate::store::SITE_LEVEL });
-    fleet.secure(set).unwrap();
 }

@@ -6,18 +6,17 @@ use crate::{
         command::{Condition, Precondition, Refusal},
         object::{LABEL_BYTES_MAX, LABELS_MAX, Object, ObjectRef},
         path::Path,
-        program::HOST_MODULE,
         state::{SMALL_STATE_PATHS_MAX, State},
     },
     plan::catalog::{Catalog, KindCatalog},
-    store::{SITE_LEVEL, profiles::Profile},
+    store::profiles::Profile,
 };
 
 impl Staged<'_> {
     pub(super) fn check_path_count(&self, object: &Object) -> Result<(), Refusal> {
         if object.cfg.len() <= SMALL_STATE_PATHS_MAX
-            || self.store.level >= SITE_LEVEL
-                && (object.key.is_node() || self.store.catalog.is_profile(&object.key.kind))
+            || object.key.is_node()
+            || self.store.catalog.is_profile(&object.key.kind)
         {
             return Ok(());
         }
@@ -26,20 +25,11 @@ impl Staged<'_> {
     }
 
     pub(in crate::store) fn check_set(
-        &self,
         kind: &KindCatalog,
         key: &ObjectRef,
         cfg: &State,
     ) -> Result<(), Refusal> {
         for (path, value) in cfg.iter() {
-            // Members of the first release refuse it, and all must decide alike.
-            if kind.schema.is_derived(path) && self.store.check_programs_level().is_err() {
-                return Err(invalid(
-                    key,
-                    path,
-                    format!("it is decided by module {HOST_MODULE}, not set"),
-                ));
-            }
             kind.schema.check_set(path, value).map_err(|why| invalid(key, path, why))?;
         }
         Ok(())

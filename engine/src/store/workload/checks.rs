@@ -19,7 +19,7 @@ use crate::{
             site_of,
         },
     },
-    store::{SITE_LEVEL, policy::check_kind, txn::Staged},
+    store::{policy::check_kind, txn::Staged},
 };
 
 /// Groups within groups.
@@ -73,12 +73,7 @@ impl Staged<'_> {
             PROVIDER if Properties::of(cfg.text("/module")).is_bound_to_host => {
                 require(cfg, "/via")
             }
-            PROVIDER
-                if self.store.level >= SITE_LEVEL
-                    && cfg.text("/module").is_some_and(|it| CLOUDS.contains(&it)) =>
-            {
-                Ok(())
-            }
+            PROVIDER if cfg.text("/module").is_some_and(|it| CLOUDS.contains(&it)) => Ok(()),
             PROVIDER => require(cfg, "/module").and(require(cfg, "/command")),
             CLUSTER => self.check_cluster(object),
             METRICS_PROVIDER => check_metrics_provider(cfg),
@@ -188,9 +183,7 @@ impl Staged<'_> {
                 Properties::bound_titles()
             ),
         )?;
-        for option in
-            LOCATIONS.into_iter().filter(|_| self.store.level >= crate::store::SAFETY_LEVEL)
-        {
+        for option in LOCATIONS {
             let path = format!("/access/options/{option}");
             ensure(
                 before.cfg.get(&path) == cfg.get(&path),
@@ -296,7 +289,7 @@ impl Staged<'_> {
             "write either manifest or tasks",
         )?;
         check_hooks(&application.cfg)?;
-        let (objects_max, bytes_max) = if tasks.is_empty() && self.store.level >= SITE_LEVEL {
+        let (objects_max, bytes_max) = if tasks.is_empty() {
             (LARGE_MANIFEST_OBJECTS_MAX, LARGE_MANIFEST_BYTES_MAX)
         } else {
             (MANIFEST_OBJECTS_MAX, TEMPLATE_BYTES_MAX)

@@ -19,7 +19,7 @@ use crate::{
             TEMPLATE_DIGEST, TOSCA, key_of, provider::OF_CLUSTERS, site_of,
         },
     },
-    store::{ROLLOUT_LEVEL, SITE_LEVEL, txn::Staged},
+    store::txn::Staged,
 };
 
 impl Staged<'_> {
@@ -65,8 +65,7 @@ impl Staged<'_> {
 
     /// Whether an object is a cluster whose deletion must wait for applications to leave.
     pub(in crate::store) fn is_occupied_cluster(&self, object: &Object) -> bool {
-        self.store.level >= SITE_LEVEL
-            && self.store.workload_kind(&object.key) == Some(CLUSTER)
+        self.store.workload_kind(&object.key) == Some(CLUSTER)
             && self
                 .all_of(PLACEMENT, None)
                 .any(|it| site_of(PLACEMENT, &it.cfg).as_ref() == Some(&object.key))
@@ -92,10 +91,7 @@ impl Staged<'_> {
     /// cluster's, so that a freeze or protection of either holds its servers.
     pub(super) fn shared_labels(&self, owner: Uid, part: &Object) -> Labels {
         let is_cluster = |it: &&Object| it.key.kind.as_str() == CLUSTER;
-        let cluster = self.current(owner).filter(is_cluster);
-        let Some(cluster) = cluster.filter(|_| self.store.level >= ROLLOUT_LEVEL) else {
-            return Labels::new();
-        };
+        let Some(cluster) = self.current(owner).filter(is_cluster) else { return Labels::new() };
         let (mut labels, before) = (part.labels.clone(), self.store.objects.get(&owner));
         labels.retain(|name, _| before.is_none_or(|it| !it.labels.contains_key(name)));
         labels.extend(cluster.labels.clone());
@@ -105,8 +101,7 @@ impl Staged<'_> {
 
     /// Refuses to begin the deletion of a created cluster whose servers are protected.
     pub(in crate::store) fn check_servers_may_go(&self, object: &Object) -> Result<(), Refusal> {
-        let is_created = self.store.level >= ROLLOUT_LEVEL
-            && self.store.workload_kind(&object.key) == Some(CLUSTER)
+        let is_created = self.store.workload_kind(&object.key) == Some(CLUSTER)
             && object.cfg.get(TOSCA).is_some();
         let is_protected = || {
             let parts = self.store.owned_by(object.uid).map(AsRef::as_ref);
@@ -123,10 +118,7 @@ impl Staged<'_> {
         let removed = self.touched.iter().filter(|(_, after)| after.is_none());
         let clusters: BTreeSet<Uid> = removed
             .filter_map(|(uid, _)| self.store.objects.get(uid))
-            .filter(|it| {
-                self.store.level >= SITE_LEVEL
-                    && self.store.workload_kind(&it.key) == Some(PLACEMENT)
-            })
+            .filter(|it| self.store.workload_kind(&it.key) == Some(PLACEMENT))
             .filter_map(|it| self.named(&site_of(PLACEMENT, &it.cfg)?))
             .filter(|site| site.deleting && !site.key.is_node())
             .map(|cluster| cluster.uid)

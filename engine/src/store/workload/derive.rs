@@ -26,7 +26,7 @@ use crate::{
             site_of,
         },
     },
-    store::{ROLLOUT_LEVEL, access::forbidden, txn::Staged},
+    store::{access::forbidden, txn::Staged},
 };
 
 /// Kinds, each with the kind of the objects that depend on it.
@@ -132,7 +132,7 @@ impl Staged<'_> {
         };
         let schema = &self.kind(&machine.key)?.schema;
         let is_alone = machine.cfg.filtered(|path| !schema.is_decision(path)).len() == 1;
-        if is_alone && before.cfg.get(ADOPTS).is_some() && self.store.level >= ROLLOUT_LEVEL {
+        if is_alone && before.cfg.get(ADOPTS).is_some() {
             machine.cfg = before.cfg.clone();
             machine.cfg.put(ADOPTS, Some(id));
             // The manifest lacks the labels that its group has given it.
@@ -152,7 +152,7 @@ impl Staged<'_> {
             [ADOPTS, "/provider"].iter().all(|it| other.cfg.get(it) == machine.cfg.get(it))
         };
         let mut others = self.store.of_kind(MACHINE).filter_map(|it| self.current(it.uid));
-        if self.store.level >= ROLLOUT_LEVEL && others.any(is_same) {
+        if others.any(is_same) {
             let why = "another machine has already adopted this resource; see `kraken get machine`";
             return Err(refuse(machine)(fault(ADOPTS, why)));
         }
@@ -340,7 +340,7 @@ impl Staged<'_> {
             labels.extend(self.shared_labels(owner, &part));
             let mut part =
                 Object { labels, cfg, owner: Some(owner), on_delete: OnDelete::Cascade, ..part };
-            self.check_set(self.kind(&key)?, &key, &part.cfg)?;
+            Self::check_set(self.kind(&key)?, &key, &part.cfg)?;
             self.derive(&mut part)?;
             self.stage(part)?;
         }

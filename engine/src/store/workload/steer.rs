@@ -18,7 +18,7 @@ use crate::{
             TEMPLATE_LABEL,
         },
     },
-    store::{Applied, SITE_LEVEL, Store, txn::Staged},
+    store::{Applied, Store, txn::Staged},
 };
 
 /// A group, as its members are made.
@@ -203,12 +203,12 @@ impl Staged<'_> {
         let kind = self.kind(&member.key)?;
         let decisions = member.cfg.filtered(|path| kind.schema.is_decision(path));
         mould.cast(&mut member, place)?;
-        let is_new = matches!(action, Action::Raise { .. }) && self.store.level >= SITE_LEVEL;
+        let is_new = matches!(action, Action::Raise { .. });
         if let Some(site) = self.source_of(&member).filter(|it| is_new && it.deleting) {
             return Err(moved(site, "is being deleted".to_owned()));
         }
         // Declarations and quotas may have changed since the template was checked.
-        self.check_set(kind, &member.key, &member.cfg)?;
+        Self::check_set(kind, &member.key, &member.cfg)?;
 
         decisions
             .iter()

@@ -9,7 +9,7 @@ use kraken_engine::{
         id::Name,
         workload::{APPLICATION, CLUSTER},
     },
-    store::{ROLLOUT_LEVEL, Store},
+    store::Store,
 };
 use kraken_manifest::krake::{self, Context, Translated};
 use serde_json::Value as Json;
@@ -49,7 +49,6 @@ pub(super) async fn put(
         None => None,
     };
     let (Collection { kind, namespace }, now) = (at.clone(), call.shared.api.clock.wall());
-    let level = call.read(Consistency::Linearizable, Store::level).await?;
     let (held, hook_url) = (before.clone(), format!("https://{advertised}"));
     let Translated { key, labels, cfg, kubeconfig, .. } = offload(move || {
         let resource: Json = serde_json::from_slice(&body).map_err(Problem::body)?;
@@ -57,7 +56,7 @@ pub(super) async fn put(
             namespace: namespace.as_deref().unwrap_or_default(),
             before: held.as_deref(),
             hook_url: Some(&hook_url),
-            has_certificates: level >= ROLLOUT_LEVEL,
+            has_certificates: true,
             now,
         };
         krake::read(kind, &resource, &context).map_err(invalid)

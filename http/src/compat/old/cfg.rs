@@ -349,7 +349,7 @@ fn check_guests(store: &Store, object: &Object) -> Result<(), Problem> {
         command: Command::Txn(txn),
     };
     let next = Revision::new(store.revision().get().saturating_add(1));
-    match store.clone().apply(next, Term::default(), &proposal).outcome {
+    match store.clone().admit(next, Term::default(), &proposal).outcome {
         Outcome::Refused(refusal @ Refusal::HasGuest { .. }) => Err(refusal.into()),
         Outcome::Refused(_) | Outcome::Applied { .. } => Ok(()),
     }

@@ -16,9 +16,9 @@ const ADMIN: &str = "the role admin; root on a member has it, at kraken.sock in 
 pub(crate) enum Need {
     /// Not even a credential.
     Nothing,
-    /// A credential. The route shows what the caller sees, and apply judges what it writes.
+    /// A credential. The route shows what the caller sees, and admission judges what it writes.
     Objects,
-    /// A credential. Apply judges what it writes, or it tells of the caller alone.
+    /// A credential. Admission judges what it writes, or it tells of the caller alone.
     Login,
     /// Any role at all: it tells of the cluster, and of no object.
     AnyRole,

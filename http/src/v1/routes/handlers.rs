@@ -68,7 +68,7 @@ impl Handlers {
             if !takes_body && !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
                 return Err(Problem::body("this route takes no body; give options in the query"));
             }
-            // The body may have taken long, and apply does not know when a login began.
+            // The body may have taken long, and admission does not know when a login began.
             if call.caller.lasts.is_some() {
                 call.rights(&call.shared.api.registrar.tls().registry())?;
             }

@@ -7,11 +7,11 @@ use kraken_engine::{
     plan::{
         catalog::{
             Catalog,
-            yielding::{displaces_workloads, has_resource_parts, without_displaced},
+            yielding::{displaces_workloads, without_displaced},
         },
         check::{Finding, Severity, Source, check},
     },
-    store::{RESOURCE_LEVEL, Store},
+    store::Store,
 };
 use kraken_manifest::{declaration, parse};
 use kraken_types::{
@@ -104,16 +104,6 @@ pub(super) async fn declare(
     call: &Call,
     declared: Declarations,
 ) -> Result<(Done, Vec<String>), Problem> {
-    if !declared.packages.is_empty() {
-        call.read(Consistency::Linearizable, Store::check_programs_level).await??;
-    }
-    if declared.manifests.iter().any(has_resource_parts)
-        && call.read(Consistency::Linearizable, Store::level).await? < RESOURCE_LEVEL
-    {
-        return Err(Problem::Invalid(vec![Fault::new(
-            "resource types need all members to be upgraded",
-        )]));
-    }
     let lost = call.read(Consistency::Stale, |store| lost_protections(store, &declared)).await?;
     let (done, warnings) = warnings::propose(call, declared.into()).await?;
     Ok((done, [lost, warnings].concat()))

@@ -56,8 +56,7 @@ async fn probe(mut call: Call) -> Result<Response, Problem> {
     for (node, reply) in &replies {
         let why = match reply {
             _ if *reply == ShellReply::status(known.get(&node.uid).map(|it| &**it)) => continue,
-            // An older agent cannot be asked, so its last report stands.
-            ShellReply::Unreachable(why) if why == NEEDS_UPGRADE => continue,
+            ShellReply::Unreachable(why) if why == NEEDS_UPGRADE => why,
             ShellReply::Status(_) => "its latest report has not arrived yet",
             ShellReply::Failed(why) => why,
             ShellReply::Unreachable(_) => "it is not connected",

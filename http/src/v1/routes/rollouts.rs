@@ -16,7 +16,7 @@ use kraken_engine::{
         nodeset,
         object::Object,
     },
-    store::{ROLLOUT_LEVEL, Store, concerns_others, staging::Record},
+    store::{Store, concerns_others, staging::Record},
 };
 use kraken_types::view::{
     List,
@@ -132,7 +132,6 @@ pub(super) async fn guard_urgent(call: &Call, txn: &Txn) -> Result<Option<String
     Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
 
-/// Such a policy exists only at a feature level at which all members know the commands for it.
 async fn policy(call: &Call) -> Result<Arc<Object>, Problem> {
     let name =
         Name::new(call.name()).map_err(|_| Problem::NoSuchThing("such policy".to_owned()))?;
@@ -160,8 +159,7 @@ async fn await_verdicts(call: &Call, policy: Option<Uid>) -> Result<(), Problem>
     let is_due = move |facts: Facts<'_>| {
         let governors = facts.store.governors();
         let mut own = governors.iter().filter(|it| policy.is_none_or(|uid| it.uid == uid));
-        facts.store.level() >= ROLLOUT_LEVEL
-            && own.any(|it| Survey::of(facts, it).has_unrecorded_failure())
+        own.any(|it| Survey::of(facts, it).has_unrecorded_failure())
     };
     let deadline = Instant::now() + VERDICT_TIMEOUT;
     while with_facts(call, is_due).await? && Instant::now() < deadline {
@@ -187,7 +185,6 @@ async fn pause(mut call: Call, is_paused: bool) -> Result<Response, Problem> {
 async fn retry(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
     let policy = policy(&call).await?;
-    check_level(&call, "retrying a rollout").await?;
     await_verdicts(&call, Some(policy.uid)).await?;
     let is_of_nodes = policy.cfg.text("/kind").is_none_or(|it| it == NODE_KIND);
     let command = match of_steps(&call, &policy).await?.filter(|it| !it.failed.is_empty()) {
@@ -201,15 +198,6 @@ async fn retry(mut call: Call) -> Result<Response, Problem> {
         None => Command::RetryRollout { policy: policy.key.name.clone() },
     };
     written((call.propose(command).await?, Vec::new()), StatusCode::OK)
-}
-
-/// Refuses what members of an earlier release could not apply.
-pub(super) async fn check_level(call: &Call, what: &str) -> Result<(), Problem> {
-    if call.read(Consistency::Linearizable, Store::level).await? >= ROLLOUT_LEVEL {
-        return Ok(());
-    }
-    let text = format!("{what} needs feature level {ROLLOUT_LEVEL}; upgrade all members first");
-    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
 
 async fn history(mut call: Call) -> Result<Response, Problem> {

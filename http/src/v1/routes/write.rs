@@ -98,14 +98,12 @@ impl WriteOptions {
     }
 
     /// The note shows in the history that stages were skipped.
-    async fn mark_urgent(&self, call: &Call, txn: &mut Txn) -> Result<(), Problem> {
+    fn mark_urgent(&self, txn: &mut Txn) {
         if self.now {
-            super::rollouts::check_level(call, "skipping stages").await?;
             txn.ops.insert(0, Op::Now);
             let note = txn.note.iter().map(String::as_str).chain(["skips the stages"]);
             txn.note = Some(note.collect::<Vec<_>>().join("; "));
         }
-        Ok(())
     }
 
     /// Checks `expect` ahead of a write that is no transaction.
@@ -121,7 +119,7 @@ impl WriteOptions {
         declared: Declarations,
         mut txn: Txn,
     ) -> Result<Response, Problem> {
-        self.mark_urgent(call, &mut txn).await?;
+        self.mark_urgent(&mut txn);
         txn.note = txn.note.or(self.note);
         // In a box, so that the future of a write is not as large as that of a plan.
         Box::pin(dry_run::answer(call, (declared, txn), self.expect, self.warnings)).await
@@ -179,7 +177,7 @@ impl WriteOptions {
         }
         self.warnings.extend(super::blobs::missing(call, &txn).await?);
         txn.note = txn.note.take().or_else(|| self.note.clone());
-        self.mark_urgent(call, &mut txn).await?;
+        self.mark_urgent(&mut txn);
         if self.expect.is_some()
             && let Some(done) = call.earlier().await?
         {

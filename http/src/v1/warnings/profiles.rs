@@ -7,19 +7,12 @@ use std::{
 
 use kraken_engine::{
     model::{
-        dsc::Dsc, inherit, manifest::NODE_KIND, object::Object, path::Path, resource,
-        selector::Selector, status::Status,
+        inherit, manifest::NODE_KIND, object::Object, path::Path, resource, selector::Selector,
     },
     store::Store,
 };
 
 use super::{Finding, OBJECT_SOURCES, Write, report::Report};
-
-/// The remedy for resources that are withheld from an agent of an earlier release.
-pub(super) fn old_agent(dsc: &Dsc) -> Option<String> {
-    let remedy = "some resources need a newer release; upgrade the node's agent, and its relay";
-    Status::of(dsc)?.reason?.contains(inherit::UPGRADE).then(|| remedy.to_owned())
-}
 
 /// A node with what it inherits, without which its own settings would look incomplete. Inherited
 /// resources are checked when their profile is written, unless the node has resources too.

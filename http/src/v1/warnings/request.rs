@@ -17,7 +17,7 @@ use kraken_engine::{
         state::State,
         time::Millis,
     },
-    store::{SITE_LEVEL, Store, concerns_others},
+    store::{Store, concerns_others},
 };
 use tokio::{runtime::Handle, time::timeout};
 
@@ -69,11 +69,7 @@ async fn propose_and_compare(
         current => current,
     };
     let command = match command {
-        Command::Txn(txn)
-            if txn.ops.len() > 1 && before.as_ref().is_some_and(|it| it.level() >= SITE_LEVEL) =>
-        {
-            offload(move || PackedTxn::pack(txn)).await?
-        }
+        Command::Txn(txn) if txn.ops.len() > 1 => offload(move || PackedTxn::pack(txn)).await?,
         command => command,
     };
     let done = call.propose(command).await?;

@@ -110,7 +110,7 @@ fn seen(host: &mut Harness, path: &str) -> String {
 fn the_manifest_compiles_and_changes_nothing() {
     let manifest = Host::manifest();
     assert!(manifest.mutations.is_empty());
-    assert_eq!(manifest.discovers.len(), paths().len() + level4_paths().len() + BASE_PATHS.len());
+    assert_eq!(manifest.discovers.len(), paths().len() + software_paths().len() + BASE_PATHS.len());
     Catalog::build(&[crate::base(), manifest]).unwrap();
 }
 

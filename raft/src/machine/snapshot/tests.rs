@@ -67,7 +67,7 @@ impl Fleet {
         self.index += 1;
         let (author, at) = ("me".to_owned(), Millis::new(self.index));
         let proposal = Proposal { request: None, by: None, author, at, command };
-        let applied = self.store.apply(Revision::new(self.index), Term::new(1), &proposal);
+        let applied = self.store.replicate(Revision::new(self.index), Term::new(1), &proposal);
         assert!(matches!(applied.outcome, Outcome::Applied { .. }), "{:?}", applied.outcome);
     }
 

@@ -125,7 +125,6 @@ impl Recipe {
             parts.check_root_drivers()?;
         }
         parts.make(Cards::All, folder)?;
-        // Members of earlier releases know no recipe.
         Ok(if self.init == Init::Systemd { json!({ "recipe": self }) } else { json!({}) })
     }
 }

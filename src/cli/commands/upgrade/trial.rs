@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kraken_client::{Client, ListQuery};
-use kraken_engine::model::{manifest::NODE_KIND, nodeset, time::whole_ms};
+use kraken_engine::model::{manifest::NODE_KIND, nodeset, status::AGENT_OUTDATED, time::whole_ms};
 use kraken_types::view::{
     ObjectView,
     upgrade::{UpgradeStep, UpgradeView},
@@ -65,6 +65,12 @@ pub(super) fn phase(node: &ObjectView) -> &str {
     node.status.as_ref().map_or_default(|it| it.phase.as_str())
 }
 
+/// Whether a node is converged, or waits with an agent that is too old to get Cfg.
+fn is_healthy(node: &ObjectView) -> bool {
+    let reason = node.status.as_ref().and_then(|it| it.reason.as_deref()).unwrap_or_default();
+    phase(node) == "Converged" || phase(node) == "Waiting" && reason == AGENT_OUTDATED
+}
+
 fn require_idle(node: &ObjectView) -> Result<(), String> {
     let Some(status) = node.status.as_ref().filter(|it| it.phase == "InFlight") else {
         return Ok(());
@@ -113,7 +119,7 @@ impl Trials<'_> {
     /// runs now.
     pub(super) async fn run(&self, node: &str, role: &str) -> Result<(), String> {
         let (sha256, unchanged) = (self.program.digest(), |why| format!("{why}; it is unchanged"));
-        let was_converged = phase(&self.idle(node).await.map_err(unchanged)?) == "Converged";
+        let was_converged = is_healthy(&self.idle(node).await.map_err(unchanged)?);
         let attached = match role {
             "agent" => BTreeSet::new(),
             _ => self.attached().await.map_err(unchanged)?,

@@ -158,7 +158,10 @@ fn compare(place: &str, then: &Json, now: &Json, hold: Hold, found: &mut Vec<Str
         (Json::Array(then), Json::Array(now)) => {
             for (index, then) in then.iter().enumerate() {
                 let place = format!("{place} [{index}]");
-                match now.get(index) {
+                // The paths of a declaration have no order.
+                let path = then.get("path").filter(|_| place.contains(" /paths "));
+                let named = |path| now.iter().find(|it| it.get("path") == Some(path));
+                match path.map_or_else(|| now.get(index), named) {
                     Some(now) => compare(&place, then, now, hold, found),
                     None => found.push(format!("{place} is missing; it was {then}")),
                 }

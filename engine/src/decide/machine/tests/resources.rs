@@ -159,19 +159,6 @@ impl World {
 }
 
 #[test]
-fn withheld_resources_are_applied_when_they_arrive_at_the_same_revision() {
-    let mut world = World::new();
-    let whole = world.node.cfg.clone();
-    world.node.cfg = whole.section("/files/0/");
-    world.node.cfg.put(crate::model::inherit::UPGRADE, Some("files/1".into()));
-    world.decide(None);
-    world.node.cfg = whole;
-    world.decide(None);
-    world.settle(0);
-    assert!((0..FILES).all(|n| world.is_converged(n)));
-}
-
-#[test]
 fn the_failure_of_earlier_settings_is_not_held_against_new_ones() {
     for (changed, is_retried_at_once) in [(0, true), (1, false)] {
         let mut world = World::new();

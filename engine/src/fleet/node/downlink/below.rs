@@ -11,7 +11,7 @@ use crate::{
             lost::Cause,
         },
     },
-    model::id::SessionEpoch,
+    model::{id::SessionEpoch, link::Link},
 };
 
 /// How long a parent that is not ready is left alone, in milliseconds.
@@ -52,9 +52,17 @@ impl Downlink {
         };
         parent.node.set_attached(node, true);
         parent.node.withdraw_status(uid, &below.hello, parent.clock);
+        let (now, is_relay_outdated) = (parent.clock.now(), self.session.is_outdated());
+        parent.node.set_outdated(uid, epoch, is_relay_outdated || below.hello.is_outdated(), now);
+        if is_relay_outdated {
+            // The relay reports no link of a node whose Cfg it lacks, and an upgrade needs a route.
+            let touched =
+                parent.node.fleet.say_link(uid, epoch, (Link::Up, relay.node.clone()), now);
+            parent.node.seen(touched);
+        }
         if below.hello.role == Role::Relay {
             // Who has left it while a relay in between was cut off, nobody tells.
-            parent.node.orphans.wait(node.clone(), Cause::Back, parent.clock.now());
+            parent.node.orphans.wait(node.clone(), Cause::Back, now);
         }
         self.offers.subscriptions.add(node.clone(), uid);
         let effects = self.session.admit(&below, uid, welcome);

@@ -116,34 +116,19 @@ impl Child {
         if let Phase::Attached { beat, .. } = &mut self.phase {
             *beat = now;
         }
-        let heartbeat = self.outbox.heartbeat(now);
-        let frame = match &mut self.beats {
-            Some(beats) => Frame::Beat(beats.next(now), heartbeat.digest),
-            None => Frame::Heartbeat(heartbeat),
-        };
-        vec![Effect::Send(frame)]
+        vec![Effect::Send(Frame::Beat(self.beats.next(now), self.outbox.digest()))]
     }
 
-    /// A heartbeat was echoed that was sent at a moment.
+    /// The heartbeat of a number was echoed. Nothing follows if it is not known any more.
     pub(super) fn echoed(
-        &mut self,
-        sent: Millis,
-        assurance: Option<QuorumContact>,
-        now: Millis,
-    ) -> Vec<Effect> {
-        self.orders.answered(sent, now);
-        self.contacts(assurance).into_iter().collect()
-    }
-
-    /// The same of the one of a number; nothing where that is not known any more.
-    pub(super) fn echoed_number(
         &mut self,
         number: u64,
         assurance: Option<QuorumContact>,
         now: Millis,
     ) -> Vec<Effect> {
-        let sent = self.beats.as_mut().and_then(|beats| beats.take(number));
-        sent.map_or_else(Vec::new, |sent| self.echoed(sent, assurance, now))
+        let Some(sent) = self.beats.take(number) else { return Vec::new() };
+        self.orders.answered(sent, now);
+        self.contacts(assurance).into_iter().collect()
     }
 
     pub(super) fn flush(&mut self, now: Millis) -> Vec<Effect> {

@@ -7,7 +7,8 @@ use crate::{
         sync::{
             admission_limiter::DEFER_MS_MAX,
             frame::{Frame, Refused, RefusedReason, Role, Welcome},
-            pace::{Pace, Silence},
+            levels::check_parent,
+            pace::Silence,
         },
     },
     model::{
@@ -22,6 +23,9 @@ const SWEEP_MS: u64 = 10_000;
 
 impl Child {
     pub(super) fn welcomed(&mut self, welcome: Welcome, now: Millis) -> Vec<Effect> {
+        if let Err(why) = check_parent(&welcome) {
+            return self.close(why);
+        }
         if self.cluster != ClusterId::default() && self.cluster != welcome.cluster {
             let (held, other) = (self.cluster, welcome.cluster);
             return self.close(format!("it holds Cfg of cluster {held}, the parent of {other}"));
@@ -42,12 +46,7 @@ impl Child {
         self.sweep_at = (self.identity.role == Role::Relay).then(|| now.after_ms(SWEEP_MS));
         self.cluster = welcome.cluster;
         self.uid = welcome.uid.or(self.uid);
-        self.answers = welcome.takes_answers;
-        self.beats = welcome.takes_beats.then(Beats::default);
-        if !welcome.takes_beats {
-            // It is of a release that hears of everybody every second.
-            self.pace = Pace::NORMAL;
-        }
+        self.beats = Beats::default();
         let forgotten = welcome.spoken_ms > self.offered_ms;
         let first = self.born.is_none();
         self.born.get_or_insert(self.epoch);
@@ -56,11 +55,9 @@ impl Child {
             effects.push(Effect::Reborn);
         }
         effects.push(Effect::SendAll);
-        if self.answers {
-            effects.extend(self.tell_answers(now));
-            let (node, attempts) = (self.identity.node.clone(), self.orders.open());
-            effects.push(Effect::Send(Frame::Holds(Holds { node, attempts })));
-        }
+        effects.extend(self.tell_answers(now));
+        let (node, attempts) = (self.identity.node.clone(), self.orders.open());
+        effects.push(Effect::Send(Frame::Holds(Holds { node, attempts })));
         effects.extend(self.flush(now));
         effects
     }

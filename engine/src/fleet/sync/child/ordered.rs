@@ -19,13 +19,12 @@ impl Child {
     /// Passes on what a node below has in hand; where nobody is attached to, it says so again
     /// later.
     pub fn pass_on(&self, holds: Holds) -> Vec<Effect> {
-        let open = self.is_attached() && self.answers;
-        open.then_some(Effect::Send(Frame::Holds(holds))).into_iter().collect()
+        self.is_attached().then_some(Effect::Send(Frame::Holds(holds))).into_iter().collect()
     }
 
     pub(super) fn tell_answers(&mut self, now: Millis) -> Vec<Effect> {
         let mut effects = Vec::new();
-        if self.is_attached() && self.answers {
+        if self.is_attached() {
             while let Some(answers) = self.orders.next(now) {
                 effects.push(Effect::Send(Frame::Answers(answers)));
             }

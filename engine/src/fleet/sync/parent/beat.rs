@@ -9,10 +9,7 @@ use crate::{
         frame::{Frame, Role},
     },
     model::time::Millis,
-    plan::{
-        catalog::Catalog,
-        singleton::{QuorumContact, QuorumContacts},
-    },
+    plan::{catalog::Catalog, singleton::QuorumContacts},
 };
 
 impl Session {
@@ -37,7 +34,8 @@ impl Session {
         let is_idle = frame.is_heartbeat()
             && self.is_attached()
             && self.role() == Some(Role::Leaf)
-            && !self.is_behind();
+            && !self.is_behind()
+            && self.early.is_empty();
         let catalog = self.catalog.as_ref().filter(|_| is_idle)?;
         (!self.is_on_lease(catalog)).then(|| catalog.clone())
     }
@@ -56,12 +54,12 @@ impl Session {
     /// The child lives: it is told so, and whatever differs is found.
     pub(super) fn beat(
         &mut self,
+        number: u64,
         digest: u64,
-        echo: impl FnOnce(Option<QuorumContact>) -> Frame,
         authority: Authority<'_>,
     ) -> Vec<Effect> {
         let assurance = self.assurance(Some(authority.catalog));
-        let mut effects = vec![Effect::Send(echo(assurance))];
+        let mut effects = vec![Effect::Send(Frame::Echo(number, assurance))];
         self.beaten = self.now;
         effects.extend(self.hand_kept());
         // Deltas and heartbeats share one ordered stream, so that all sent before this has come.

@@ -10,6 +10,7 @@ use crate::{
     fleet::sync::{
         below::{self, Lower},
         frame::{Admission, Admitted, Below, Frame, Left, Refused, RefusedReason, Welcome},
+        levels::{check_behind_outdated, check_child},
     },
     model::{
         id::{Name, SessionEpoch, Uid},
@@ -119,7 +120,11 @@ impl Session {
     }
 
     pub(super) fn arrives(&mut self, below: Box<Below>) -> Vec<Effect> {
-        if let Some(refused) = self.below.bars(&below) {
+        let mut checked = check_child(&below.hello);
+        if self.is_outdated() {
+            checked = checked.and(check_behind_outdated(&below.hello, self.hybrid_ms));
+        }
+        if let Some(refused) = checked.err().or_else(|| self.below.bars(&below)) {
             return self.turn_away(&below, refused);
         }
         self.arriving.insert(below.hello.node.clone(), below.hello.epoch);

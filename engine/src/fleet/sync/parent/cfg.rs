@@ -12,18 +12,11 @@ use crate::{
         frame::{CfgDelta, Frame, Role},
     },
     model::{
-        guards,
         id::{Revision, Uid},
-        inherit,
         manifest::NODE_KIND,
         object::Object,
-        resource,
     },
-    plan::catalog::{
-        Catalog,
-        declared::{self, Declared},
-    },
-    store::SAFETY_LEVEL,
+    plan::catalog::declared::{self, Declared},
 };
 
 /// Cfg that was offered and is not sent yet.
@@ -80,42 +73,10 @@ impl Session {
         Some(declared)
     }
 
-    /// An object without the resources that a child of an earlier release would get wrong.
-    fn understood(&self, object: Arc<Object>) -> Arc<Object> {
-        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level.is_none());
-        let catalog = self.catalog.as_deref().filter(|_| is_old && object.key.is_node());
-        let Some(schema) = catalog.and_then(Catalog::node_schema) else { return object };
-        let withheld = resource::needing_upgrade(schema, &object.cfg);
-        if withheld.is_empty() {
-            return object;
-        }
-        let mut cfg = resource::without(&object.cfg, |prefix| withheld.contains(prefix));
-        let wanted = withheld.iter().filter(|it| !resource::is_leaving(&object.cfg, it));
-        let names: Vec<&str> = wanted.take(8).map(|it| it.trim_matches('/')).collect();
-        cfg.put(inherit::UPGRADE, (!names.is_empty()).then(|| names.join(", ").into()));
-        Arc::new(object.with_cfg(cfg))
-    }
-
-    /// An object with which a child of an earlier release does no harm.
-    fn guarded(&self, mut object: Arc<Object>) -> Arc<Object> {
-        let is_old = self.hello.as_ref().is_some_and(|hello| hello.level < Some(SAFETY_LEVEL));
-        let schema = || self.catalog.as_deref().and_then(Catalog::node_schema);
-        if !is_old {
-            return object;
-        }
-        // Its templates would take these for values of the node.
-        for path in [inherit::CONFIRM, inherit::SECRETS, inherit::NODES] {
-            if object.cfg.get(path).is_some() {
-                Arc::make_mut(&mut object).cfg.put(path, None);
-            }
-        }
-        guards::guard(object, schema())
-    }
-
     /// A node for a relay, which gets each merged set of profiles once. `examples` has the nodes
     /// that this delta has referred to, so that the others are seldom searched.
     fn layered(&self, node: &Object, examples: &mut Vec<Uid>) -> Option<ObjectDelta> {
-        self.hello.as_ref().filter(|hello| hello.role == Role::Relay)?.level?;
+        self.hello.as_ref().filter(|hello| hello.role == Role::Relay)?;
         let base = node.cfg.base()?;
         let shares =
             |other: &&Arc<Object>| other.cfg.base().is_some_and(|it| Arc::ptr_eq(it, base));
@@ -143,7 +104,7 @@ impl Session {
         }
         let (mut objects, mut examples) = (Vec::new(), Vec::new());
         for (uid, object) in wanted {
-            if let Some(object) = object.map(|object| self.guarded(self.understood(object))) {
+            if let Some(object) = object {
                 let held = self.sent.get(&uid).map(Arc::as_ref).filter(|held| !is_complete(held));
                 if held.is_some_and(|held| std::ptr::eq(held, &raw const *object)) {
                     continue;
@@ -169,6 +130,9 @@ impl Session {
             return Vec::new();
         }
         self.sequence += 1;
+        if self.is_outdated() {
+            return self.skip_delta();
+        }
         self.shown.cfg_sent(&objects);
         let assurance = self.assurance(self.catalog.as_deref());
         let comes = |delta: &ObjectDelta| match delta {

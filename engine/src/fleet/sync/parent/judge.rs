@@ -11,7 +11,7 @@ use crate::{
         dsc::Observed,
         event::Event,
         id::{Name, Uid},
-        link::LINK_PATH,
+        link::{LINK_PATH, OUTDATED_PATH},
         manifest::SeenBy,
         namesake::NAMESAKE_PATH,
         object::Object,
@@ -96,7 +96,8 @@ impl Session {
         let node = &hello.node;
         let ahead = observed.stamp.ms.saturating_sub(authority.hybrid_ms);
         // A link is ordered by the epochs of its sessions, which are no moments.
-        if ahead > STAMP_AHEAD_MS_MAX && !is_link(hello, path) {
+        let is_mark = hello.role == Role::Member && path.as_str() == OUTDATED_PATH;
+        if ahead > STAMP_AHEAD_MS_MAX && !is_link(hello, path) && !is_mark {
             return Verdict::Ahead(format!("{node} reports {path} with a clock {ahead} ms ahead"));
         }
         self.judge_author(hello, uid, (path, observed), authority)
@@ -130,7 +131,8 @@ impl Session {
         let Some(object) = self.sent.get(&uid) else {
             // A relay says it again once it has the Cfg of a node that was let in.
             let is_early = self.acknowledged == 0 || self.let_in.contains(writer);
-            if is_early || self.leaving.contains(&uid) {
+            // An outdated child never learns that an object has left it.
+            if is_early || self.leaving.contains(&uid) || hello.is_outdated() {
                 return Verdict::TooLate;
             }
             return Verdict::Refused(format!("{node} reports on {uid}, which is not its object"));

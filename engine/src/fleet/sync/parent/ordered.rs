@@ -23,9 +23,11 @@ impl Session {
         catalog: &Catalog,
         now: Millis,
     ) -> Result<Goes, Said> {
-        let takes = self.hello.as_ref().is_some_and(|hello| hello.takes_orders);
-        if !self.is_attached() || !takes {
+        if !self.is_attached() {
             return Err(Said::Declined(format!("the route to {} is not open", order.to)));
+        }
+        if let Some(hello) = self.hello.as_ref().filter(|it| it.is_outdated()) {
+            return Err(Said::Declined(format!("the agent of {} needs an upgrade", hello.node)));
         }
         let beats_seldom = self.beats_seldom();
         if now > self.heard.after_ms(LEASE_MS) && !beats_seldom {

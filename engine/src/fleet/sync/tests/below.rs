@@ -43,7 +43,7 @@ fn left(node: &str, epoch: u64) -> Left {
 fn relay() -> Session {
     let catalog = catalog();
     let mut session = Session::new(NOW);
-    let hello = Hello { takes_orders: true, ..hello(Role::Relay) };
+    let hello = hello(Role::Relay);
     session.receive(Frame::Hello(hello), authority(&catalog), NOW);
     session.accept(welcome(), NOW);
     session.offer(Revision::new(3), vec![object(1, 3)]);

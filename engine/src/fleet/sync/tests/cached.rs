@@ -12,7 +12,8 @@ use crate::{
     },
     model::{
         id::{ClusterId, Epoch, Revision},
-        object::HOST_PATH,
+        object::{Frozen, HOST_PATH},
+        value::Value,
     },
 };
 
@@ -36,6 +37,23 @@ fn delta(seq: u64, revision: u64, objects: Vec<ObjectDelta>) -> Frame {
         whole_of: Vec::new(),
         hybrid_ms: 0,
     })
+}
+
+#[test]
+fn the_guards_in_the_cache_of_an_earlier_release_are_removed() {
+    let mut plain = (*object(1, 2)).clone();
+    plain.cfg.put("/files/a/mode", Some("0600".into()));
+    let mut guarded = plain.clone();
+    plain.cfg.put("/users/b/kraken.observed", Some(true.into()));
+    guarded.cfg.put("/kraken.hidden/users/b/kraken.observed", Some(true.into()));
+    guarded.cfg.put("/files/a/onDrift", Some("REPORT".into()));
+    guarded.cfg.put("/effective/needsUpgrade", Some("users/b".into()));
+    let added = ["/files/a/onDrift"].into_iter().map(Value::from).collect();
+    guarded.cfg.put("/effective/guards", Some(added));
+    let (by, scope) = ("observe mode".to_owned(), "/effective/guards".to_owned());
+    guarded.frozen = Some(Frozen { revision: guarded.revision, since: NOW, by, scope });
+    let bytes = CachedCfg { objects: vec![guarded.into()], ..kept() }.encode();
+    assert_eq!(CachedCfg::decode(&bytes).unwrap().objects, [plain.into()]);
 }
 
 #[test]

@@ -12,9 +12,7 @@ use crate::{
         child::{Child, Effect, Identity},
         delta::{ObjectDelta, between},
         encode,
-        frame::{
-            CfgDelta, DscDelta, Frame, Heartbeat, Hello, Refused, RefusedReason, Role, Welcome,
-        },
+        frame::{CfgDelta, DscDelta, Frame, Hello, Refused, RefusedReason, Role, Welcome},
         pace::Pace,
     },
     model::{
@@ -50,7 +48,10 @@ fn attached() -> Child {
     let mut child = child();
     child.connected(NOW);
     let effects = child.receive(Frame::Welcome(welcome()), NOW);
-    assert!(matches!(effects[..], [Effect::Attached(_), Effect::Reborn, Effect::SendAll]));
+    assert!(matches!(
+        effects[..],
+        [Effect::Attached(_), Effect::Reborn, Effect::SendAll, Effect::Send(Frame::Holds(_))]
+    ));
     child
 }
 
@@ -126,7 +127,10 @@ fn a_member_is_told_its_own_words_and_not_reborn() {
     let mut child = Child::new(Identity { role: Role::Member, ..identity() }, CLUSTER, Vec::new());
     child.connected(NOW);
     let effects = child.receive(Frame::Welcome(Welcome { spoken_ms: 9, ..welcome() }), NOW);
-    assert!(matches!(effects[..], [Effect::Attached(_), Effect::SendAll]));
+    assert!(matches!(
+        effects[..],
+        [Effect::Attached(_), Effect::SendAll, Effect::Send(Frame::Holds(_))]
+    ));
 }
 
 #[test]
@@ -159,8 +163,8 @@ fn a_child_with_a_lease_does_not_wait_long_for_a_busy_parent() {
     let assurance = QuorumContact { ago_ms: 0, revision: Revision::default() };
     for (assurance, waits) in [(None, 20_000), (Some(assurance), DEFER_MS_MAX)] {
         let mut child = attached();
-        child
-            .receive(Frame::Heartbeat(Heartbeat { sent_ms: 0, seq: 0, digest: 0, assurance }), NOW);
+        child.receive(Frame::Ping, NOW);
+        child.receive(Frame::Echo(1, assurance), NOW);
         child.connected(NOW);
         let effects = child.receive(refused(RefusedReason::Busy(20_000)), NOW);
         assert_eq!(effects.last(), Some(&Effect::Defer(waits)));
@@ -450,14 +454,10 @@ fn heartbeats_go_out_when_due_and_silence_ends_the_session() {
     assert!(child.tick(Millis::new(NOW.get() + HEARTBEAT_MS - 1)).is_empty());
     let due = Millis::new(NOW.get() + HEARTBEAT_MS);
     let beat = child.tick(due);
-    let [Effect::Send(Frame::Heartbeat(Heartbeat { sent_ms, seq: 1, digest, assurance: None }))] =
-        beat[..]
-    else {
-        panic!("{beat:?}")
-    };
-    assert!(sent_ms == due.get() && digest != 0);
+    let [Effect::Send(Frame::Beat(1, digest))] = beat[..] else { panic!("{beat:?}") };
+    assert_ne!(digest, 0);
     assert!(child.tick(due).is_empty());
-    child.receive(Frame::Heartbeat(Heartbeat { sent_ms, seq: 1, digest, assurance: None }), due);
+    child.receive(Frame::Echo(1, None), due);
     let last = Millis::new(due.get() + DEAD_AFTER_MS - 1);
     assert!(!looks(due, last, Pace::NORMAL).any(|at| closes(&child.tick(at))));
     assert!(closes(&child.tick(Millis::new(due.get() + DEAD_AFTER_MS))));
@@ -467,7 +467,7 @@ fn heartbeats_go_out_when_due_and_silence_ends_the_session() {
 fn a_parent_that_acknowledges_nothing_is_left() {
     let mut child = attached();
     let alive = |child: &mut Child, at: u64| {
-        let echo = Frame::Heartbeat(Heartbeat { sent_ms: 0, seq: 0, digest: 0, assurance: None });
+        let echo = Frame::Echo(1, None);
         child.receive(echo, Millis::new(NOW.get() + at));
         !closes(&child.tick(Millis::new(NOW.get() + at)))
     };

@@ -24,6 +24,7 @@ use crate::{
         time::Millis,
     },
     plan::{catalog::Catalog, singleton::QuorumContacts},
+    store::LEVEL,
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId::new(7);
@@ -128,18 +129,14 @@ pub(in crate::fleet) fn hello(role: Role) -> Hello {
         revision: Revision::default(),
         uid: Some(uid(1)),
         labels: Labels::new(),
-        takes_orders: false,
         cfg_epoch: Epoch::FIRST,
-        takes_views: false,
         declared: None,
         pace: Pace::NORMAL,
         installation: None,
         anchors: None,
         first_at: None,
-        takes_zstd: false,
-        takes_members: false,
         key: None,
-        level: None,
+        level: LEVEL,
     }
 }
 
@@ -148,11 +145,9 @@ pub(in crate::fleet) fn welcome() -> Welcome {
         cluster: CLUSTER,
         uid: Some(uid(1)),
         hybrid_ms: NOW.get(),
-        takes_answers: false,
         spoken_ms: 0,
         cfg_epoch: Epoch::FIRST,
-        takes_beats: false,
-        takes_calls: false,
+        level: LEVEL,
     }
 }
 

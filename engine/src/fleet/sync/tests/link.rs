@@ -274,7 +274,7 @@ impl World {
         };
         let frame = decode(&bytes).unwrap();
         if up {
-            if matches!(frame, Frame::Heartbeat(_)) && self.session.is_on_lease(&self.catalog) {
+            if frame.is_heartbeat() && self.session.is_on_lease(&self.catalog) {
                 self.offer();
             }
             let contacts = self.look_up();
@@ -332,7 +332,8 @@ impl World {
                 }
                 parent::Effect::Deferred(..) => panic!("no clock is ahead"),
                 parent::Effect::Alarm(why) => panic!("{why}"),
-                parent::Effect::Answered(_) | parent::Effect::Holding(_) => panic!("no orders"),
+                parent::Effect::Holding(holds) => assert!(holds.attempts.is_empty(), "no orders"),
+                parent::Effect::Answered(_) => panic!("no orders"),
                 parent::Effect::Arrives(_) | parent::Effect::Leaves(_) => panic!("no relay"),
             }
         }

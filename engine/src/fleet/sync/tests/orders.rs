@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use proptest::prelude::*;
 
 use super::kit::{
-    NOW, answer, attached, authority, catalog, child, hello, identity, name, object, order, path,
-    sighting, uid, welcome,
+    NOW, answer, authority, catalog, child, hello, identity, name, object, order, path, sighting,
+    uid, welcome,
 };
 use crate::{
     fleet::{
@@ -15,7 +15,7 @@ use crate::{
             ANSWERS_FRAME_MAX, ANSWERS_PENDING_MAX, DEAD_AFTER_MS, HEARTBEAT_MS, HOP_MS, KEEP_MS,
             LEASE_MS, ORDERS_OPEN_MAX,
             child::{self, Child},
-            frame::{DscDelta, Frame, Heartbeat, Hello, Role, Welcome},
+            frame::{DscDelta, Frame, Role},
             orders::{Goes, ORDERS_REFUSED_MAX},
             pace::{BULK, HEARTBEAT_LABEL, NORMAL},
             parent::{self, Session},
@@ -27,11 +27,11 @@ use crate::{
     },
 };
 
-/// A child that said Hello now, of a parent that takes answers.
+/// A child that said Hello now.
 fn leased() -> Child {
     let mut child = child();
     child.connected(NOW);
-    child.receive(Frame::Welcome(Welcome { takes_answers: true, ..welcome() }), NOW);
+    child.receive(Frame::Welcome(welcome()), NOW);
     child
 }
 
@@ -39,8 +39,16 @@ fn at(ms: u64) -> Millis {
     NOW.after_ms(ms)
 }
 
-fn beat(sent: Millis) -> Frame {
-    Frame::Heartbeat(Heartbeat { sent_ms: sent.get(), seq: 0, digest: 0, assurance: None })
+/// The child sends a heartbeat, and gets its echo later.
+fn echo(child: &mut Child, sent: Millis, now: Millis) {
+    let number = ping(child, sent);
+    child.receive(Frame::Echo(number, None), now);
+}
+
+fn ping(child: &mut Child, now: Millis) -> u64 {
+    let effects = child.receive(Frame::Ping, now);
+    let [child::Effect::Send(Frame::Beat(number, _))] = effects[..] else { panic!("{effects:?}") };
+    number
 }
 
 fn answers(effects: &[child::Effect]) -> Vec<Answer> {
@@ -58,11 +66,10 @@ fn carries(effects: &[child::Effect]) -> Option<Millis> {
     })
 }
 
-/// A session whose child takes orders.
 fn giving(role: Role) -> Session {
     let catalog = catalog();
     let mut session = Session::new(NOW);
-    let hello = Hello { takes_orders: true, ..hello(role) };
+    let hello = hello(role);
     session.receive(Frame::Hello(hello), authority(&catalog), NOW);
     session.accept(welcome(), NOW);
     session
@@ -79,12 +86,13 @@ fn an_order_is_carried_while_the_lease_holds_and_no_longer() {
     let said = Said::Declined("the lease of its session has expired".to_owned());
     assert_eq!(answers(&late), [answer("n1", 2, said)]);
 
-    child.receive(beat(at(1_500)), at(LEASE_MS + 2));
+    let older = ping(&mut child, at(900));
+    echo(&mut child, at(1_500), at(LEASE_MS + 2));
     assert_eq!(child.lease_until(), Some(at(1_500 + LEASE_MS)), "from when it was sent");
     assert_eq!(carries(&dispatch(&mut child, 3, at(3_000))), Some(at(1_500 + LEASE_MS)));
-    child.receive(beat(at(900)), at(3_000));
+    child.receive(Frame::Echo(older, None), at(3_000));
     assert_eq!(child.lease_until(), Some(at(1_500 + LEASE_MS)), "an older one takes nothing back");
-    child.receive(beat(at(9_000)), at(3_100));
+    echo(&mut child, at(9_000), at(3_100));
     assert_eq!(child.lease_until(), Some(at(3_100 + LEASE_MS)), "nor is the future believed");
 }
 
@@ -125,7 +133,7 @@ fn what_was_refused_is_refused_again_whatever_has_changed() {
     let late = at(LEASE_MS + 1);
     let said = Said::Declined("the lease of its session has expired".to_owned());
     assert_eq!(dispatch(&mut child, 1, late), (false, vec![answer("n1", 1, said.clone())]));
-    child.receive(beat(late), late);
+    echo(&mut child, late, late);
     assert_eq!(dispatch(&mut child, 1, late), (false, vec![answer("n1", 1, said)]));
     assert_eq!(dispatch(&mut child, 2, late), (true, Vec::new()), "another one is taken");
 }
@@ -147,7 +155,7 @@ fn the_oldest_refusals_are_forgotten() {
     for count in 0..=ORDERS_REFUSED_MAX as u64 {
         child.receive(Frame::Dispatch(vec![order(1, count)]), late);
     }
-    child.receive(beat(late), late);
+    echo(&mut child, late, late);
     let mut starts =
         |count| carries(&child.receive(Frame::Dispatch(vec![order(1, count)]), late)).is_some();
     assert!(starts(0) && !starts(1));
@@ -184,7 +192,7 @@ fn what_is_answered_another_way_is_not_held_for_ever() {
     let own: Vec<_> = (0..ORDERS_OPEN_MAX as u64).map(|count| order(1, count)).collect();
     child.receive(Frame::Dispatch(own), NOW);
     let later = at(60_000 + 10_000);
-    child.receive(beat(later), later);
+    echo(&mut child, later, later);
     assert!(carries(&child.receive(Frame::Dispatch(vec![order(1, 99_999)]), later)).is_some());
 }
 
@@ -205,14 +213,13 @@ fn answers_that_a_session_may_have_lost_go_again_before_what_is_held_is_said() {
     child.receive(Frame::Dispatch((1..4).map(|count| order(1, count)).collect()), NOW);
     let ended = |count| answer("n1", count, Said::Succeeded);
     assert_eq!(answers(&child.answer(vec![ended(1)], NOW)), [ended(1)]);
-    child.receive(beat(at(500)), at(600));
+    echo(&mut child, at(500), at(600));
     assert_eq!(answers(&child.answer(vec![ended(2)], at(700))), [ended(2)]);
-    child.receive(beat(at(700)), at(800));
+    echo(&mut child, at(700), at(800));
     child.disconnected();
     assert!(answers(&child.answer(vec![answer("n1", 3, Said::Started)], at(900))).is_empty());
     child.connected(at(1_000));
-    let welcome = Welcome { takes_answers: true, ..welcome() };
-    let effects = child.receive(Frame::Welcome(welcome), at(1_000));
+    let effects = child.receive(Frame::Welcome(welcome()), at(1_000));
     let told = [ended(2), answer("n1", 3, Said::Started)];
     assert_eq!(answers(&effects), told, "what was surely received is not said again");
     let holds = Holds { node: name("n1"), attempts: vec![order(1, 3).attempt] };
@@ -221,15 +228,6 @@ fn answers_that_a_session_may_have_lost_go_again_before_what_is_held_is_said() {
     let answering =
         effects.iter().position(|e| matches!(e, child::Effect::Send(Frame::Answers(_))));
     assert!(answering < holding && holding.is_some(), "{effects:?}");
-}
-
-#[test]
-fn a_parent_that_takes_no_answers_is_given_none() {
-    let mut child = child();
-    child.connected(NOW);
-    let effects = child.receive(Frame::Welcome(welcome()), NOW);
-    assert!(!effects.iter().any(|e| matches!(e, child::Effect::Send(Frame::Holds(_)))));
-    assert!(child.answer(vec![answer("n1", 1, Said::Succeeded)], NOW).is_empty());
 }
 
 #[test]
@@ -242,21 +240,20 @@ fn answers_are_kept_up_to_a_bound_and_sent_in_frames() {
     child.answer(many(1), NOW);
     assert_eq!(child.dropped(), 1);
     child.connected(NOW);
-    let welcome = Welcome { takes_answers: true, ..welcome() };
-    let effects = child.receive(Frame::Welcome(welcome), NOW);
+    let effects = child.receive(Frame::Welcome(welcome()), NOW);
     assert_eq!(answers(&effects).len(), ANSWERS_PENDING_MAX);
     let frames = effects.iter().filter(|e| matches!(e, child::Effect::Send(Frame::Answers(_))));
     assert_eq!(frames.count(), ANSWERS_PENDING_MAX / ANSWERS_FRAME_MAX);
 }
 
 #[test]
-fn orders_go_to_children_that_are_attached_heard_and_take_them() {
+fn orders_go_to_children_that_are_attached_and_heard() {
     let catalog = catalog();
     let mut session = giving(Role::Leaf);
     assert_eq!(session.dispatch(&order(1, 1), &catalog, at(LEASE_MS)), Ok(Goes::Now));
     let silent = session.dispatch(&order(1, 2), &catalog, at(LEASE_MS + 1));
     assert!(matches!(silent, Err(Said::Declined(why)) if why.contains("is silent")));
-    session.receive(beat(at(3_000)), authority(&catalog), at(3_000));
+    session.receive(Frame::Beat(1, 0), authority(&catalog), at(3_000));
     for count in 2..=ORDERS_OPEN_MAX as u64 {
         assert_eq!(session.dispatch(&order(1, count), &catalog, at(3_000)), Ok(Goes::Now));
     }
@@ -271,8 +268,7 @@ fn orders_go_to_children_that_are_attached_heard_and_take_them() {
     session.receive(Frame::Answers(ended), authority(&catalog), at(3_000));
     assert_eq!(session.dispatch(&order(1, 99_999), &catalog, at(3_000)), Ok(Goes::Now));
 
-    let mut old = attached(Role::Leaf, Vec::new(), &catalog);
-    let refused = old.dispatch(&order(1, 1), &catalog, NOW);
+    let refused = Session::new(NOW).dispatch(&order(1, 1), &catalog, NOW);
     assert!(matches!(refused, Err(Said::Declined(why)) if why.contains("not open")));
 }
 
@@ -326,7 +322,7 @@ fn an_order_lets_its_node_speak_of_what_it_changes() {
 fn orders_of_a_session_that_is_over_are_lost_once_no_lease_can_hold() {
     let catalog = catalog();
     let mut session = giving(Role::Member);
-    session.receive(beat(at(400)), authority(&catalog), at(500));
+    session.receive(Frame::Beat(1, 0), authority(&catalog), at(500));
     session.dispatch(&order(1, 1), &catalog, at(600)).unwrap();
     session.dispatch(&order(2, 2), &catalog, at(600)).unwrap();
     session.dispatch(&order(1, 3), &catalog, at(600)).unwrap();
@@ -436,8 +432,7 @@ impl Link {
                     self.declined.extend(answers.into_iter().map(|answer| answer.attempt));
                 }
                 parent::Effect::Greeted(_) => {
-                    let welcome = Welcome { takes_beats: true, ..welcome() };
-                    let effects = self.session.accept(welcome, self.now);
+                    let effects = self.session.accept(welcome(), self.now);
                     self.above(effects);
                 }
                 _ => {}

@@ -15,7 +15,7 @@ use crate::{
             decode,
             delta::ObjectDelta,
             encode,
-            frame::{CfgDelta, Frame, Heartbeat, Hello, Role, Welcome},
+            frame::{CfgDelta, Frame, Hello, Role},
             orders::Goes,
             pace::{BULK, HEARTBEAT_LABEL, NORMAL, Pace},
             parent::{self, Session},
@@ -60,7 +60,7 @@ fn closes(effects: &[child::Effect]) -> bool {
 }
 
 fn taken() -> Frame {
-    Frame::Welcome(Welcome { takes_beats: true, ..welcome() })
+    Frame::Welcome(welcome())
 }
 
 /// A leaf of many, attached.
@@ -88,14 +88,10 @@ fn cfg(seq: u64, object: Arc<Object>, assurance: Option<QuorumContact>) -> Frame
 fn session(pace: Pace) -> Session {
     let catalog = catalog();
     let mut session = Session::new(NOW);
-    let hello = Hello { takes_orders: true, pace, ..hello(Role::Leaf) };
+    let hello = Hello { pace, ..hello(Role::Leaf) };
     session.receive(Frame::Hello(hello), authority(&catalog), NOW);
     session.accept(welcome(), NOW);
     session
-}
-
-fn beat(sent: Millis) -> Frame {
-    Frame::Heartbeat(Heartbeat { sent_ms: sent.get(), seq: 0, digest: 0, assurance: None })
 }
 
 fn sent(effects: Vec<parent::Effect>) -> Vec<Frame> {
@@ -126,8 +122,6 @@ fn the_label_of_its_object_says_how_often_a_leaf_is_heard_of_from_its_next_sessi
     child.receive(taken(), at(12_000));
     child.receive(cfg(1, renamed(BULK), None), at(12_000));
     assert_eq!(said(&child.connected(at(20_000))), Some(Pace::BULK));
-    child.receive(Frame::Welcome(welcome()), at(20_000));
-    assert!(beats(&child.tick(at(20_000 + HEARTBEAT_MS))), "an older parent hears of all so");
     let identity = Identity { labels: labels(BULK), role: Role::Member, ..identity() };
     let mut child = Child::new(identity, CLUSTER, Vec::new());
     assert_eq!(said(&child.connected(NOW)), Some(Pace::NORMAL), "others rely on it");
@@ -188,7 +182,7 @@ fn who_is_assured_of_the_quorum_goes_on_to_be() {
     let assurance = Some(QuorumContact { ago_ms: 5, revision: Revision::new(5) });
     child.receive(cfg(1, object(1, 5), assurance), NOW);
     assert!(beats(&child.tick(at(HEARTBEAT_MS))));
-    child.receive(beat(at(HEARTBEAT_MS)), at(HEARTBEAT_MS));
+    child.receive(Frame::Echo(1, None), at(HEARTBEAT_MS));
     assert!(beats(&child.tick(at(2 * HEARTBEAT_MS))), "also while it is not");
     let last = at(HEARTBEAT_MS + DEAD_AFTER_MS);
     let mut listens = looks(at(2 * HEARTBEAT_MS), last, Pace::NORMAL);
@@ -205,7 +199,7 @@ fn what_a_hello_says_of_heartbeats_is_held_to_bounds() {
         assert_eq!(rmp_serde::from_slice::<Pace>(&bytes).unwrap(), taken);
     }
     let old = encode(&Frame::Hello(hello(Role::Leaf))).unwrap();
-    assert!(!old.windows(4).any(|bytes| bytes == b"pace"), "old parents read it as before");
+    assert!(!old.windows(4).any(|bytes| bytes == b"pace"), "the default is left out");
     let Frame::Hello(read) = decode(&old).unwrap() else { panic!() };
     assert_eq!(read.pace, Pace::NORMAL);
 }
@@ -254,11 +248,11 @@ fn an_order_waits_for_a_heartbeat_only_so_long() {
         (&name("n1"), "on the route to n1: no heartbeat was received")
     );
     assert!(session.orphans(|_| 1).is_empty(), "it is answered");
-    let frames = sent(session.receive(beat(at(9_000)), authority(&catalog), at(9_000)));
+    let frames = sent(session.receive(Frame::Beat(1, 0), authority(&catalog), at(9_000)));
     assert!(!frames.iter().any(|frame| matches!(frame, Frame::Dispatch(_))), "{frames:?}");
     session.dispatch(&order(1, 2), &catalog, at(15_000)).unwrap();
     assert_eq!(sent(session.ask()), [Frame::Ping], "it is asked again");
-    let late = session.receive(beat(at(16_000)), authority(&catalog), at(16_000));
+    let late = session.receive(Frame::Beat(1, 0), authority(&catalog), at(16_000));
     assert!(late.iter().any(|effect| matches!(effect, parent::Effect::Answered(_))), "{late:?}");
     let went = |frame: &Frame| matches!(frame, Frame::Dispatch(_));
     assert!(!sent(late).iter().any(went), "the heartbeat comes too late for it");
@@ -293,7 +287,7 @@ fn an_order_that_waits_is_called_back_and_does_not_go() {
         ),
         "{effects:?}"
     );
-    let frames = sent(session.receive(beat(at(5_010)), authority(&catalog), at(5_010)));
+    let frames = sent(session.receive(Frame::Beat(1, 0), authority(&catalog), at(5_010)));
     assert!(!frames.iter().any(|frame| matches!(frame, Frame::Dispatch(_))), "{frames:?}");
     assert_eq!(sent(session.recall(recall.clone())), [Frame::Cancel(recall)]);
 }
@@ -309,7 +303,7 @@ fn what_waits_when_the_session_ends_is_lost_as_all_else() {
 }
 
 #[test]
-fn beats_are_sent_where_the_parent_takes_them_and_their_echoes_are_a_lease() {
+fn the_echoes_of_beats_are_a_lease() {
     let catalog = catalog();
     let mut child = Child::new(identity(), ClusterId::default(), Vec::new());
     child.connected(NOW);
@@ -389,7 +383,7 @@ fn one_of_many_that_hosts_what_must_not_run_twice_is_asked_until_it_asks_itself(
         session.offer(Revision::new(5), vec![object(1, 5), Arc::new(post.clone())]);
         let frames = sent(session.tick(at(2 * HEARTBEAT_MS)));
         assert_eq!(frames == [Frame::Ping], asked, "{frames:?}");
-        session.receive(beat(at(2 * HEARTBEAT_MS)), authority(&catalog), at(2 * HEARTBEAT_MS));
+        session.receive(Frame::Beat(1, 0), authority(&catalog), at(2 * HEARTBEAT_MS));
         assert!(sent(session.tick(at(2 * HEARTBEAT_MS + 1))).is_empty(), "it beats");
     }
 }
@@ -417,10 +411,10 @@ fn a_relay_of_many_beats_as_often_as_others_and_is_patient() {
 fn no_order_waits_for_a_heartbeat_of_a_relay() {
     let catalog = catalog();
     let mut session = Session::new(NOW);
-    let hello = Hello { takes_orders: true, pace: Pace::BULK, ..hello(Role::Relay) };
+    let hello = Hello { pace: Pace::BULK, ..hello(Role::Relay) };
     session.receive(Frame::Hello(hello), authority(&catalog), NOW);
     session.accept(welcome(), NOW);
-    session.receive(beat(NOW), authority(&catalog), NOW);
+    session.receive(Frame::Beat(1, 0), authority(&catalog), NOW);
     assert_eq!(session.dispatch(&order(1, 5), &catalog, at(LEASE_MS)), Ok(Goes::Now));
     let refused = session.dispatch(&order(2, 5), &catalog, at(LEASE_MS + 1));
     assert!(matches!(refused, Err(Said::Declined(_))), "{refused:?}");

@@ -8,7 +8,7 @@ use crate::{
     fleet::sync::{
         DEAD_AFTER_MS, PROTOCOL_VERSION, STAMP_AHEAD_MS_MAX, WINDOW_FRAMES,
         delta::ObjectDelta,
-        frame::{CfgDelta, DscDelta, Frame, Heartbeat, Hello, RefusedReason, Role},
+        frame::{CfgDelta, DscDelta, Frame, Hello, RefusedReason, Role},
         pace::Pace,
         parent::{Authority, Effect, Session},
     },
@@ -59,7 +59,7 @@ fn alarms(effects: &[Effect]) -> Vec<&str> {
 }
 
 fn beats(session: &mut Session, digest: u64) -> Vec<Effect> {
-    let beat = Frame::Heartbeat(Heartbeat { sent_ms: 1, seq: 1, digest, assurance: None });
+    let beat = Frame::Beat(1, digest);
     session.receive(beat, authority(&catalog()), NOW)
 }
 
@@ -353,7 +353,7 @@ fn what_lay_ahead_is_asked_for_again_when_time_has_come_that_far() {
     let digest = sighting_digest(&at, &observed);
     says(&mut session, delta(1, vec![(at, observed)]));
     let mut asks = |hybrid_ms: u64| {
-        let beat = Frame::Heartbeat(Heartbeat { sent_ms: 1, seq: 1, digest, assurance: None });
+        let beat = Frame::Beat(1, digest);
         let authority =
             Authority { catalog: &catalog, hybrid_ms, contacts: QuorumContacts::default() };
         resyncs(&session.receive(beat, authority, NOW))
@@ -406,8 +406,7 @@ fn a_heartbeat_is_echoed_and_a_digest_that_differs_asks_for_all_once() {
     let (at, observed) = sighting("/level", "1", 1);
     let digest = sighting_digest(&at, &observed);
     says(&mut session, delta(1, vec![(at.clone(), observed.clone())]));
-    let beat = Frame::Heartbeat(Heartbeat { sent_ms: 1, seq: 1, digest, assurance: None });
-    assert_eq!(beats(&mut session, digest), [Effect::Send(beat)]);
+    assert_eq!(beats(&mut session, digest), [Effect::Send(Frame::Echo(1, None))]);
     assert!(resyncs(&beats(&mut session, digest + 1)));
     for _ in 1..10 {
         assert!(!resyncs(&beats(&mut session, digest + 1)), "it may take a while to be answered");

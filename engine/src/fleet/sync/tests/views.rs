@@ -63,8 +63,8 @@ fn greeted(hello: Hello) -> Session {
 }
 
 /// A session that holds its Cfg.
-fn settled(takes_views: bool) -> Session {
-    let mut session = greeted(Hello { takes_views, ..hello(Role::Leaf) });
+fn settled() -> Session {
+    let mut session = greeted(hello(Role::Leaf));
     session.offer(Revision::new(1), vec![object(1, 1)]);
     session.receive(Frame::CfgAck { seq: 1 }, authority(&catalog()), NOW);
     session
@@ -76,7 +76,7 @@ fn acknowledges(session: &mut Session, seq: u64) -> Vec<Effect> {
 
 #[test]
 fn the_first_views_of_a_session_are_whole_even_where_there_are_none() {
-    let mut session = settled(true);
+    let mut session = settled();
     let whole = ViewDelta { seq: 1, whole: true, objects: Vec::new() };
     assert_eq!(views(&session.offer_views(Sights::new())), Some(&whole));
     acknowledges(&mut session, 1);
@@ -85,7 +85,7 @@ fn the_first_views_of_a_session_are_whole_even_where_there_are_none() {
 
 #[test]
 fn only_what_has_changed_is_told() {
-    let mut session = settled(true);
+    let mut session = settled();
     session.offer_views(sights("ON", "A"));
     acknowledges(&mut session, 1);
     assert_eq!(views(&session.offer_views(sights("ON", "A"))), None);
@@ -106,7 +106,7 @@ fn only_what_has_changed_is_told() {
 
 #[test]
 fn of_views_one_is_on_its_way_and_the_latest_follows() {
-    let mut session = settled(true);
+    let mut session = settled();
     session.offer_views(sights("ON", "A"));
     assert!(session.offer_views(sights("OFF", "A")).is_empty());
     assert!(session.offer_views(sights("STANDBY", "A")).is_empty());
@@ -118,21 +118,12 @@ fn of_views_one_is_on_its_way_and_the_latest_follows() {
 
 #[test]
 fn views_follow_the_cfg_that_they_belong_to() {
-    let mut session = greeted(Hello { takes_views: true, ..hello(Role::Leaf) });
+    let mut session = greeted(hello(Role::Leaf));
     assert!(session.offer_views(sights("ON", "A")).is_empty(), "it holds no Cfg yet");
     session.offer(Revision::new(1), vec![object(1, 1)]);
     assert!(session.offer_views(sights("OFF", "A")).is_empty(), "that is on its way");
     let effects = session.receive(Frame::CfgAck { seq: 1 }, authority(&catalog()), NOW);
     assert_eq!(views(&effects).unwrap().objects[0].1.seen, [sighting("/power", "OFF", 3)]);
-}
-
-#[test]
-fn a_child_of_an_earlier_release_is_told_nothing() {
-    let mut session = settled(false);
-    assert!(session.offer_views(sights("ON", "A")).is_empty());
-    let mut session = greeted(hello(Role::Leaf));
-    session.declare(&Arc::new(catalog()));
-    assert_eq!(declared(&session.offer(Revision::new(1), vec![object(1, 1)])), None);
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::{
             delta::{ObjectDelta, between},
             encode,
             frame::{
-                Admission, Admitted, Below, CfgDelta, DscDelta, Frame, Heartbeat, Hello, Left,
-                Refused, RefusedReason, Role, Welcome,
+                Admission, Admitted, Below, CfgDelta, DscDelta, Frame, Hello, Left, Refused,
+                RefusedReason, Role, Welcome,
             },
             pace::Pace,
             views::{RelatedSight, Relation, RemoteView, ViewDelta},
@@ -88,10 +88,7 @@ fn every_frame() -> Vec<(&'static str, Frame)> {
         ("dsc", seen(0)),
         ("dsc, afresh, with an event and losses", Frame::DscDelta(afresh)),
         ("dsc acknowledged", Frame::DscAck { seq: 1 }),
-        (
-            "heartbeat",
-            Frame::Heartbeat(Heartbeat { sent_ms: 1, seq: 2, digest: u64::MAX, assurance: None }),
-        ),
+        ("keepalive", Frame::KeepAlive),
         ("resync", Frame::Resync),
     ]
     .into_iter()
@@ -104,7 +101,6 @@ fn every_frame() -> Vec<(&'static str, Frame)> {
 fn order_frames() -> Vec<(&'static str, Frame)> {
     let node = name("n1");
     let attempt = order(1, 2).attempt;
-    let takes = Hello { takes_orders: true, ..hello(Role::Leaf) };
     let failed = Said::Failed { error: "no power".to_owned(), permanent: true };
     let said = [
         Said::Acknowledged,
@@ -127,11 +123,6 @@ fn order_frames() -> Vec<(&'static str, Frame)> {
         ("ping", Frame::Ping),
         ("beat", Frame::Beat(300, u64::MAX)),
         ("echo", Frame::Echo(300, None)),
-        ("hello of one that takes orders", Frame::Hello(takes)),
-        (
-            "welcome by one that takes answers",
-            Frame::Welcome(Welcome { takes_answers: true, ..welcome() }),
-        ),
         (
             "welcome by one that holds what the child said",
             Frame::Welcome(Welcome { spoken_ms: 300, ..welcome() }),
@@ -166,7 +157,7 @@ fn order_frames() -> Vec<(&'static str, Frame)> {
 /// The frames of views and declarations, by name.
 fn view_frames() -> Vec<(&'static str, Frame)> {
     let held = Digests::from([("level".to_owned(), 7)]);
-    let takes = Hello { takes_views: true, declared: Some(held), ..hello(Role::Leaf) };
+    let takes = Hello { declared: Some(held), ..hello(Role::Leaf) };
     let lamp = Manifest::new("lamp").cost("lamp/On", Duration::from_secs(2));
     let declared = between_declared(&lamp);
     let by = [Relation::Parent, Relation::Owner, Relation::NamedBy(path("/rack"))];
@@ -191,15 +182,11 @@ fn view_frames() -> Vec<(&'static str, Frame)> {
         hybrid_ms: 0,
     };
     vec![
-        ("hello of one that takes views and declarations", Frame::Hello(takes)),
+        ("hello of one that takes declarations", Frame::Hello(takes)),
         ("cfg with declarations", Frame::CfgDelta(cfg)),
         ("views, whole", Frame::ViewDelta(whole)),
         ("views, less", Frame::ViewDelta(less)),
         ("views acknowledged", Frame::ViewAck { seq: 2 }),
-        (
-            "hello that takes members",
-            Frame::Hello(Hello { takes_members: true, ..hello(Role::Leaf) }),
-        ),
         ("members", Frame::Members(vec!["m1:3144".to_owned()])),
         ("question for a leader", Frame::AskLeader),
         ("no leader", Frame::HasLeader(false)),

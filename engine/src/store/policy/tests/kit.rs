@@ -191,7 +191,7 @@ impl Yard {
         let opens = matches!(command, Command::OpenIntents { .. });
         let at = self.ahead.day(Millis::new(self.now));
         let proposal = Proposal { request: None, by: None, author, at, command };
-        let applied = self.store.apply(index, Term::new(self.term), &proposal);
+        let applied = self.store.replicate(index, Term::new(self.term), &proposal);
         for change in &applied.changes {
             self.fleet.set_object(change.object().clone());
             if change.object().key.kind.as_str() == "node" {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kraken_client::oidc;
 use kraken_engine::model::{
     id::Name,
-    security::{BUILT_IN, Issuer, Operation, Role, Security, Verb},
+    security::{BUILT_IN, Issuer, Operation, Role, Security},
 };
 use kraken_manifest::parse::{self, typed};
 use kraken_types::problem::Fault;
@@ -59,9 +59,6 @@ async fn put<T: Serialize + DeserializeOwned>(
     let action = format!("set {what} {name} to {}", json!(definition));
     let operation = defining(name, Some(definition));
     if let Operation::Role(name, Some(role)) = &operation {
-        if role.rules.iter().any(|rule| rule.verbs.contains(&Verb::Plan)) {
-            crate::v1::routes::rollouts::check_level(&call, "the verb plan").await?;
-        }
         let security = call.shared.api.registrar.tls().registry();
         let stored = security.roles.get(name).map_or(&[][..], |role| &role.rules);
         let new = role.rules.iter().filter(|rule| !stored.contains(rule));

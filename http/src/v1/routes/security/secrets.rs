@@ -16,12 +16,7 @@ use serde_json::json;
 use warp::http::{HeaderValue, header::WARNING};
 
 use super::{Answer, change, done, listed, name, no_query, noted};
-use crate::{
-    problem::Problem,
-    request::call::Call,
-    v1::routes::{Handlers, rollouts::check_level},
-    wire::reply::json,
-};
+use crate::{problem::Problem, request::call::Call, v1::routes::Handlers, wire::reply::json};
 
 /// Where the list of users in a header is cut, as proxies refuse long headers.
 const WARNING_BYTES_MAX: usize = 2_000;
@@ -87,7 +82,6 @@ async fn put(mut call: Call, body: Bytes) -> Answer {
     }
     let (registrar, by) = (&call.shared.api.registrar, &call.caller.by);
     if is_urgent {
-        check_level(&call, "skipping stages").await?;
         let secret = registrar.seal_next(&name, &body).await?;
         registrar.change(by, Operation::SecretNow(name.clone(), secret)).await?;
         return Ok(done(format!("set secret {name}, skipping the stages")));

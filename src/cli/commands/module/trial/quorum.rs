@@ -25,7 +25,7 @@ const NODE: &str = "n1";
 fn apply(store: &mut Store, command: Command) -> Result<Response, String> {
     let proposal =
         Proposal { request: None, author: String::new(), at: Millis::ZERO, command, by: None };
-    match store.apply(Revision::new(store.revision().get() + 1), Term::default(), &proposal).outcome
+    match store.admit(Revision::new(store.revision().get() + 1), Term::default(), &proposal).outcome
     {
         Outcome::Applied { revision, .. } => Ok(Response::Written(revision)),
         Outcome::Refused(why) => Err(why.to_string()),
