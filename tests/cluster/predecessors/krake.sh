@@ -12,6 +12,14 @@ os.get_terminal_size = lambda _: (300, 24)
 sys.exit(rok.main())' "$@"
 }
 use() { echo "{api_url: '$1', user: 'system:admin', ${2:-}}" >rok.yaml; }
+# use_login USER BINDING..: logs in as docs/krake.md says, with a folder of settings for this user.
+use_login() {
+  local login
+  kraken binding set "$1" "user/$1" "${@:2}"
+  kraken token create --for user --user "$1" | XDG_CONFIG_HOME=$PWD/$1 kraken login
+  login=$(echo "$PWD/$1"/kraken/logins/*)
+  use "https://$KRAKE" "tls: {enabled: true, client_ca: $login/ca.pem, client_cert: $login/certificate.pem, client_key: $login/key.pem}"
+}
 krake() { exec "$TOOLS/krake/bin/python" "$HERE/run_krake.py" "$1" "$PORT1" "$PORT2"; }
 all_have() { curl -fs "http://127.0.0.1:$PORT1/kubernetes/$1" | jq -e "all(.items[].status; $2)"; }
 pods() { ./east get pods,replicasets -o jsonpath='{.items[*].metadata.uid}'; }
@@ -114,7 +122,7 @@ take_over() {
 }
 
 same_transcript() {
-  use "http://$KRAKE"
+  use_login ann --role admin
   background watch curl -sN "http://$KRAKE/$apps?watch&heartbeat=1"
   soon test -s watch.out
   quickstart >kraken.txt
@@ -190,13 +198,8 @@ END
 }
 
 roles() {
-  local login
-  kraken token create --for user --user viewer >viewer.token
-  kraken binding set viewers --role viewer user/viewer --namespace old
-  XDG_CONFIG_HOME=$PWD/viewer kraken login <viewer.token
   kraken app create conf -n old -L 'at = none' -f - <<<'{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {run: "ping m1 a[0]"}}'
-  login=$(echo "$PWD"/viewer/kraken/logins/*)
-  use "https://$KRAKE" "tls: {enabled: true, client_ca: $login/ca.pem, client_cert: $login/certificate.pem, client_key: $login/key.pem}"
+  use_login viewer --role viewer --namespace old
   says 'east*west' rok kube cluster list -a
   not says sun rok core gm list
   says 'ping m1 a\[0\]' rok kube app get -n old conf -o json
@@ -204,7 +207,7 @@ roles() {
   fails 403 rok infra gip list
   fails 403 rok kube cluster update -n old west -k minikube.yaml
   says 'kubeconfig.old.west*1' kraken secret list
-  says 401 curl -s --cacert "$login/ca.pem" -H 'X-Forwarded-For: 192.0.2.1' "https://$KRAKE/$apps"
+  says 401 curl -s --cacert viewer/kraken/logins/*/ca.pem -H 'X-Forwarded-For: 192.0.2.1' "https://$KRAKE/$apps"
   use "http://$KRAKE"
 }
 
