@@ -172,7 +172,7 @@ impl Standing {
 
     /// Whether a node has converged under conditions that the others do not have. That neither
     /// proves the change nor ends a failure.
-    fn is_inconclusive(&self, facts: &Facts<'_>, (uid, trial): (Uid, &Trial)) -> bool {
+    pub(super) fn is_inconclusive(&self, facts: &Facts<'_>, (uid, trial): (Uid, &Trial)) -> bool {
         let has_local_fix = trial.has_local_fix
             && !self.change.waiting.is_empty()
             && (self.stage.is_some() || trial.verdict.failure.is_some());

@@ -157,6 +157,8 @@ impl<'a> Survey<'a> {
         };
         let is_corrected = |name: &Name| {
             let trial = failed.change.trials.iter().find(|it| it.1.name == *name && !it.1.is_final);
+            // No bake ends the failure of a node whose convergence proves nothing.
+            let trial = trial.filter(|it| !failed.is_inconclusive(&self.facts, (*it.0, it.1)));
             // If the node had failed before, it is another change that has to be corrected.
             let had_failed = trial.is_some_and(|it| it.1.had_failed);
             let mut others = self.changes.iter().filter(|it| {
