@@ -3,12 +3,17 @@
 //! The same worlds are run each time; `kraken-worlds` looks for others.
 //! `KRAKEN_SIM_SEED=7 cargo test --test sim` runs one of them; a failure names its seed.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, ensure};
-use kraken_sim::Options;
+use kraken_sim::{
+    Options,
+    invariants::{Trace, Versions, What},
+};
 use kraken_testkit::worlds::{check, check_as};
 
 /// The worlds that are run every time. Past 99: worlds that once found a defect.
-const SEEDS: [u64; 58] = [
+const SEEDS: [u64; 59] = [
     0,
     1,
     2,
@@ -32,6 +37,7 @@ const SEEDS: [u64; 58] = [
     102,
     105,
     133,
+    257,
     294,
     348,
     483,
@@ -77,11 +83,58 @@ fn asked() -> anyhow::Result<Option<u64>> {
     }
 }
 
-fn check_known(unruly: bool) -> anyhow::Result<()> {
-    let seeds = asked()?.map_or(SEEDS.to_vec(), |seed| vec![seed]);
-    for seed in seeds {
-        check_as(seed, Options { unruly, ..Options::drawn(seed) })?;
+/// How often the worlds have done what the invariants about resources judge.
+#[derive(Debug, Default)]
+struct Coverage {
+    /// A write has changed the resources that a node inherits.
+    inherited: usize,
+    /// It has taken some from the node.
+    removed: usize,
+    installed: usize,
+    held: usize,
+    released: usize,
+    /// A machine ends with its effective resources, and has some.
+    converged: usize,
+    /// It ends with others.
+    stopped: usize,
+}
+
+impl Coverage {
+    fn add(&mut self, trace: &Trace) {
+        let (mut nodes, none) = (BTreeMap::new(), Versions::new());
+        for entry in trace.entries() {
+            if let What::Desired { versions, is_held, .. } = &entry.what {
+                let before = nodes.insert(&entry.node, (versions, *is_held));
+                let (before, was_held) = before.unwrap_or((&none, false));
+                self.inherited += usize::from(before != versions);
+                self.removed += usize::from(before.keys().any(|it| !versions.contains_key(it)));
+                self.held += usize::from(*is_held && !was_held);
+                self.released += usize::from(was_held && !is_held && before == versions);
+            }
+            if let What::Machine { actual, effective, .. } = &entry.what {
+                self.converged += usize::from(actual == effective && !actual.is_empty());
+                self.stopped += usize::from(actual != effective);
+            }
+            self.installed += usize::from(matches!(entry.what, What::Installed(_)));
+        }
     }
+}
+
+/// Checks the known worlds, and that together they exercise profiles, resources and rollouts.
+fn check_known(unruly: bool) -> anyhow::Result<()> {
+    let check = |seed| check_as(seed, Options { unruly, ..Options::drawn(seed) });
+    if let Some(seed) = asked()? {
+        check(seed)?;
+        return Ok(());
+    }
+    let mut all = Coverage::default();
+    for seed in SEEDS {
+        all.add(&check(seed)?.trace);
+    }
+    let Coverage { inherited, removed, installed, held, released, converged, stopped } = all;
+    ensure!(inherited > 200 && removed > 30 && installed > 200, "too few resources: {all:?}");
+    ensure!(held > 50 && released > 30, "too few rollouts: {all:?}");
+    ensure!(stopped > 0 && converged > stopped, "too few ends of one kind: {all:?}");
     Ok(())
 }
 

@@ -17,18 +17,22 @@
 //! | 10 | a peer speaks only for what is its own | [`peers_speak_for_their_own`] |
 //! | | no more is disrupted at a time than policies allow | [`policies_hold`] |
 //! | | what must never run twice has one tenant at a time | [`singletons_have_one_tenant`] |
+//! | | in the end, machines hold their resources | [`machines_hold_their_resources`] |
+//! | | only canaries get an unproven version | [`canaries_limit_new_versions`] |
 //!
 //! Stated elsewhere: that a host checks requirements again at start, of 2, where hosts are; that a
 //! writer is told at the bound, of 8, by the tests of each bound; consensus itself, on which 1
 //! rests, by the tests of the quorum.
 
 mod attempts;
+mod canaries;
 mod dispatches;
 mod ends;
 mod freezes;
 #[cfg(test)]
 mod kit;
 mod leaves;
+mod machines;
 mod peers;
 mod plans;
 mod policies;
@@ -37,11 +41,15 @@ mod replicas;
 mod singletons;
 mod writes;
 
+use std::collections::BTreeMap;
+
 pub use self::{
-    attempts::attempts_run_one_at_a_time, dispatches::dispatches_are_justified,
-    ends::objects_settle, freezes::frozen_objects_are_left_alone, leaves::leaves_hold_their_cfg,
-    peers::peers_speak_for_their_own, plans::plans_are_the_same_everywhere,
-    policies::policies_hold, queues::queues_hold_their_bounds, replicas::replicas_agree,
+    attempts::attempts_run_one_at_a_time, canaries::canaries_limit_new_versions,
+    dispatches::dispatches_are_justified, ends::objects_settle,
+    freezes::frozen_objects_are_left_alone, leaves::leaves_hold_their_cfg,
+    machines::machines_hold_their_resources, peers::peers_speak_for_their_own,
+    plans::plans_are_the_same_everywhere, policies::policies_hold,
+    queues::queues_hold_their_bounds, replicas::replicas_agree,
     singletons::singletons_have_one_tenant, writes::acknowledged_writes_stay,
 };
 
@@ -54,6 +62,9 @@ use kraken_engine::{
     },
     store::policy::usage::Usage,
 };
+
+/// The versions of resources, by their prefixes.
+pub type Versions = BTreeMap<String, String>;
 
 /// What was recorded, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -122,6 +133,8 @@ pub enum What {
         attempt: AttemptId,
         /// The object.
         uid: Uid,
+        /// The prefix of the resource that it changes, if that is independent of the rest.
+        resource: Option<String>,
         /// The lane that decided it.
         lane: Lane,
         /// The term or the life in which its decider decided it.
@@ -184,6 +197,39 @@ pub enum What {
         /// Whether it really is as its Cfg asks.
         reached: bool,
     },
+    /// From now on, every change of a node goes to a canary first.
+    Canary {
+        /// How many nodes the stage has.
+        nodes: usize,
+        /// How long it bakes.
+        bake_ms: u64,
+    },
+    /// A commit has changed the node.
+    Desired {
+        /// The revision of the commit.
+        revision: Revision,
+        /// Its effective resources.
+        versions: Versions,
+        /// Whether a rollout holds it on others.
+        is_held: bool,
+    },
+    /// An attempt has put this version of a resource on the machine.
+    Installed(String),
+    /// The leader has decided to release the node while it was failing.
+    ReleasedFailing,
+    /// An operator has resumed or retried a rollout.
+    Retried,
+    /// The leader's clock was put forward by so many milliseconds, which shortens a bake.
+    ClockAdvanced(u64),
+    /// Faults have stopped long ago: this is what the machine holds.
+    Machine {
+        /// Its resources.
+        actual: Versions,
+        /// The effective resources of its node.
+        effective: Versions,
+        /// Why they may differ.
+        reason: Option<String>,
+    },
 }
 
 /// An attempt as it was dispatched.
@@ -235,7 +281,7 @@ impl Trace {
 
     /// The first violation of any invariant.
     pub fn check(&self) -> Result<(), Violation> {
-        let checks: [(&'static str, Check); 12] = [
+        let checks: [(&'static str, Check); 14] = [
             ("acknowledged_writes_stay", acknowledged_writes_stay),
             ("dispatches_are_justified", dispatches_are_justified),
             ("attempts_run_one_at_a_time", attempts_run_one_at_a_time),
@@ -248,6 +294,8 @@ impl Trace {
             ("peers_speak_for_their_own", peers_speak_for_their_own),
             ("policies_hold", policies_hold),
             ("singletons_have_one_tenant", singletons_have_one_tenant),
+            ("machines_hold_their_resources", machines_hold_their_resources),
+            ("canaries_limit_new_versions", canaries_limit_new_versions),
         ];
         for (invariant, check) in checks {
             check(self).map_err(|Broken(entry, why)| Violation {

@@ -22,15 +22,18 @@ mod network;
 mod options;
 mod orders;
 mod person;
+mod profiles;
 mod quorum;
 mod reality;
 mod reconciler;
 mod recorder;
 mod relay;
 mod site;
+mod staging;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod things;
 mod unruly;
 mod uplink;
 mod work;
@@ -65,9 +68,10 @@ use kraken_engine::{
     },
     model::{
         attempt::Attempted,
-        command::{CLOCKS_APART_MS_MAX, Command, Op, Txn},
+        command::{CLOCKS_APART_MS_MAX, Command, Op, Outcome::Refused, Txn},
         dsc::Stamp,
         id::{AttemptId, ClusterId, Name, Term, Uid},
+        inherit,
         manifest::NODE_KIND,
         mutation::Lane,
         object::ObjectRef,
@@ -78,6 +82,7 @@ use kraken_engine::{
         value::Value,
     },
     plan::{catalog::Catalog, planner::Planner},
+    store::LEVEL,
 };
 
 /// How often each node looks at its timers, in milliseconds.
@@ -164,6 +169,7 @@ enum Event {
     Broken { link: u64 },
     Restart,
     Trouble,
+    Operate,
     Misbehave,
     Lift,
 }
@@ -258,16 +264,25 @@ impl World {
             let object = ObjectRef { kind: kind.clone(), namespace: None, name: name.clone() };
             Op::Put { object, labels: None, owner: None, cfg: State::new() }
         };
-        let ops = names.iter().skip(self.members).map(put).collect();
-        let manifests = modules::manifests();
+        let mut ops: Vec<Op> = names.iter().skip(self.members).map(put).collect();
+        let manifests =
+            [modules::manifests(), vec![inherit::manifest(), things::manifest()]].concat();
         let catalog = Catalog::build(&manifests).map_err(|problems| match problems.first() {
             Some(problem) => wrong(problem),
             None => wrong(&"the manifests do not fit together"),
         })?;
         self.settle(&names, &Arc::new(catalog));
-        self.commit(Command::Found { cluster: ClusterId::new(7) }, false);
-        self.commit(Command::Declare { manifests }, false);
-        self.commit(Command::Txn(Txn { ops, ..Txn::default() }), true);
+        ops.extend(self.staging_policy());
+        for command in [
+            Command::Found { cluster: ClusterId::new(7) },
+            Command::Raise { level: LEVEL },
+            Command::Declare { manifests },
+            Command::Txn(Txn { ops, ..Txn::default() }),
+        ] {
+            if let Refused(why) = self.commit(command, true).outcome {
+                return Err(wrong(&why));
+            }
+        }
         Ok(())
     }
 
@@ -297,6 +312,7 @@ impl World {
         }
         self.later(0, 0, Event::Elect);
         self.later(0, 0, Event::Trouble);
+        self.later(2_000, 0, Event::Operate);
     }
 
     fn is_chaos(&self) -> bool {
@@ -345,6 +361,7 @@ impl World {
         let of_nobody = matches!(
             event,
             Event::Trouble
+                | Event::Operate
                 | Event::Misbehave
                 | Event::Lift
                 | Event::Append(_)
@@ -406,6 +423,7 @@ impl World {
             Event::Broken { link } => self.broken(place, link),
             Event::Restart => self.restart(place),
             Event::Trouble => self.trouble(),
+            Event::Operate => self.operate(),
             Event::Misbehave => self.misbehave(),
             Event::Lift => self.lift_limits(),
         }

@@ -12,6 +12,7 @@ use kraken_engine::model::{
 /// One attempt that runs, until a moment at the latest.
 struct Running<'a> {
     uid: Uid,
+    resource: Option<&'a str>,
     node: &'a Name,
     lane: Lane,
     reign: u64,
@@ -23,7 +24,8 @@ struct Running<'a> {
 
 /// Invariant 3: at most one attempt runs of an object and lane in one term of a leader or one life
 /// of a node, but for those to which no way leads any more; at most one that disrupts an object at
-/// all; and none starts again, or acts when it is over.
+/// all; and none starts again, or acts when it is over. Each independent resource of a node may
+/// have an attempt of its own.
 pub fn attempts_run_one_at_a_time(trace: &Trace) -> Result<(), Broken<'_>> {
     let mut started = BTreeSet::new();
     let mut running: BTreeMap<&AttemptId, Running<'_>> = BTreeMap::new();
@@ -41,7 +43,8 @@ pub fn attempts_run_one_at_a_time(trace: &Trace) -> Result<(), Broken<'_>> {
         {
             return Err(Broken(entry, format!("{attempt} acts and does not run")));
         }
-        let What::Started { attempt, uid, lane, reign, disruptive, until } = &entry.what else {
+        let What::Started { attempt, uid, resource, lane, reign, disruptive, until } = &entry.what
+        else {
             continue;
         };
         if !started.insert(attempt) {
@@ -50,7 +53,10 @@ pub fn attempts_run_one_at_a_time(trace: &Trace) -> Result<(), Broken<'_>> {
         let clash = running.iter().find(|(_, other)| {
             // Lives are counted by each node for itself.
             let one_decider = *lane == Lane::Quorum || *other.node == entry.node;
-            let same = one_decider && (other.lane, other.reign) == (*lane, *reign) && !other.lost;
+            let same = one_decider
+                && (other.lane, other.reign) == (*lane, *reign)
+                && !other.lost
+                && other.resource == resource.as_deref();
             let disrupts = other.disruptive && *disruptive;
             other.uid == *uid && other.until > entry.at && (same || disrupts)
         });
@@ -59,6 +65,7 @@ pub fn attempts_run_one_at_a_time(trace: &Trace) -> Result<(), Broken<'_>> {
         }
         let runs = Running {
             uid: *uid,
+            resource: resource.as_deref(),
             node: &entry.node,
             lane: *lane,
             reign: *reign,
@@ -86,6 +93,8 @@ mod tests {
             What::Acted(attempt(2)),
             What::Ended(attempt(1)),
             started(4, 1, Itself, false),
+            of_resource("/things/a/", started(10, 1, Itself, false)),
+            of_resource("/things/b/", started(11, 1, Itself, false)),
             started(7, 4, Quorum, false),
             What::Lost(attempt(7)),
             started(8, 4, Quorum, false),
@@ -94,6 +103,7 @@ mod tests {
         ];
         let wrongs = [
             started(1, 3, Itself, false),
+            of_resource("/things/a/", started(5, 1, Itself, false)),
             started(5, 1, Itself, false),
             started(5, 1, Quorum, true),
             in_reign(3, started(5, 1, Quorum, true)),

@@ -27,17 +27,30 @@ pub(super) fn revision(number: u64) -> Revision {
 
 pub(super) fn started(count: u64, ordinal: u32, lane: Lane, disruptive: bool) -> What {
     let (attempt, uid, until) = (attempt(count), uid(ordinal), Millis::new(1_000));
-    What::Started { attempt, uid, lane, reign: 1, disruptive, until }
+    What::Started { attempt, uid, resource: None, lane, reign: 1, disruptive, until }
 }
 
 /// The same start, decided in another reign.
 pub(super) fn in_reign(number: u64, started: What) -> What {
     match started {
-        What::Started { attempt, uid, lane, disruptive, until, .. } => {
-            What::Started { attempt, uid, lane, reign: number, disruptive, until }
+        What::Started { attempt, uid, resource, lane, disruptive, until, .. } => {
+            What::Started { attempt, uid, resource, lane, reign: number, disruptive, until }
         }
         other => other,
     }
+}
+
+/// The same start, for a resource.
+pub(super) fn of_resource(prefix: &str, mut started: What) -> What {
+    if let What::Started { resource, .. } = &mut started {
+        *resource = Some(prefix.to_owned());
+    }
+    started
+}
+
+/// One resource with this version, or none.
+pub(super) fn versions(version: Option<&str>) -> Versions {
+    version.map(|it| ("/things/a/".to_owned(), it.to_owned())).into_iter().collect()
 }
 
 pub(super) fn dispatched(change: impl FnOnce(&mut Dispatched)) -> What {

@@ -1,11 +1,12 @@
 //! How a world ends: when it has come to rest, and what is written down of it then.
 
-use super::{Place, QUIET_MS, World, modules::POST_KIND, recorder};
+use super::{Place, QUIET_MS, World, modules::POST_KIND, recorder, things};
 use crate::invariants::What;
 use kraken_engine::{
     fleet::Fleet,
     model::{
         id::{Name, Uid},
+        inherit::PROFILE_KIND,
         object::HOST_PATH,
         status::{PhaseName, Status},
     },
@@ -35,11 +36,12 @@ impl World {
         self.quorum.leader.unwrap_or_default()
     }
 
-    /// What the leader says of each object that is brought about; policies say, and are not.
+    /// What the leader says of each object that is brought about: not of policies and profiles.
     pub(super) fn statuses(&self) -> impl Iterator<Item = (Name, Uid, Option<Status>)> {
         let fleet: &Fleet = &self.sites[self.spokesman()].node.fleet;
         let objects = self.quorum.store.objects();
-        let objects = objects.filter(|object| object.key.kind.as_str() != POLICY_KIND);
+        let objects = objects
+            .filter(|object| ![POLICY_KIND, PROFILE_KIND].contains(&object.key.kind.as_str()));
         objects.map(|object| {
             let said = Status::of(&fleet.dsc(object.uid));
             (object.key.name.clone(), object.uid, said)
@@ -68,6 +70,7 @@ impl World {
                 }
             }
         }
+        self.record_machines(leader);
         self.record_logs();
     }
 
@@ -79,14 +82,18 @@ impl World {
         !is_post || hosts || place < self.members
     }
 
-    /// Whether an object really is as its Cfg asks.
+    /// Whether an object really is as its enforced Cfg asks.
     fn is_reached(&self, uid: Uid) -> bool {
         self.quorum.store.object(uid).is_some_and(|object| {
+            let object = self.quorum.store.enforced(object);
             let host = object.host();
             let host = self.sites.iter().position(|site| Some(&site.name) == host.as_ref());
             let place = host.unwrap_or_default();
-            let mut asked = object.cfg.iter().filter(|(path, _)| path.as_str() != HOST_PATH);
+            let mut asked = object.own_values().filter(|(path, _)| {
+                path.as_str() != HOST_PATH && things::prefix_of(path).is_none()
+            });
             !object.is_leaving()
+                && self.reality.things(uid) == things::versions(&object.cfg)
                 && asked.all(|(path, value)| self.reality.is(place, uid, path, value))
         })
     }

@@ -3,6 +3,7 @@
 use super::{
     chance::Chance,
     modules::{DRAIN, DUTY, LIGHT, MOTD, PHYS, RUN},
+    things::{self, DAMAGED},
     work::Start,
 };
 use kraken_engine::{
@@ -148,6 +149,9 @@ impl Host {
 
 /// What becomes of the paths that an instance changes, where it does what it should.
 fn changes(instance: &Instance, cfg: &State) -> Vec<(Path, Option<Value>)> {
+    if let Some(prefix) = things::changed_by(instance) {
+        return things::apply(&prefix, cfg);
+    }
     let changes = instance.changes().map(|(path, change)| {
         let to = match (&change.from, &change.to) {
             // A discovery looks and changes nothing.
@@ -196,6 +200,7 @@ pub(super) fn debris(path: &Path, chance: &mut Chance) -> Option<Value> {
         (_, DRAIN) => ["STUCK", "NO", "DRAINED"],
         (_, LIGHT) => ["BROKEN", "DARK", "BRIGHT"],
         (_, DUTY) => ["FAILED", "OFF", "ON"],
+        _ if things::prefix_of(path).is_some() => [DAMAGED, DAMAGED, things::ABSENT],
         _ => return None,
     };
     chance.percent(50).then(|| chance.pick(&left).map(|value| (*value).into())).flatten()

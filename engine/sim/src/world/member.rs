@@ -1,6 +1,7 @@
 //! A member: its copy of the store, and its clock.
 
-use super::{Place, World, quorum::Quorum};
+use super::{Place, World, quorum::Quorum, staging::Watch};
+use crate::invariants::What;
 use kraken_engine::{fleet::sync::STAMP_AHEAD_MS_MAX, model::id::Term, store::Store};
 
 /// By how much a leaf's clock is less ahead than it may be, in the end.
@@ -14,6 +15,7 @@ pub(super) struct Member {
     pub(super) applied: usize,
     /// The digest of all objects, counted from what each entry changed.
     pub(super) counted: u64,
+    pub(super) watch: Watch,
 }
 
 impl Member {
@@ -32,6 +34,7 @@ impl World {
 
     pub(super) fn tick_member(&mut self, place: Place) {
         self.note_leader_contact(place);
+        self.tick_staging(place);
         if !self.is_chaos() && self.downlinks.len() == 1 {
             self.catch_up_with_leaves(place);
         }
@@ -42,6 +45,10 @@ impl World {
     fn catch_up_with_leaves(&mut self, place: Place) {
         let latest = self.sites.iter().map(|site| site.wall(self.now)).max().unwrap_or_default();
         let ahead_ms = latest.since_ms(self.sites[place].wall(self.now));
-        self.sites[place].put_forward(ahead_ms.saturating_sub(STAMP_AHEAD_MS_MAX - CLOCK_SLACK_MS));
+        let ms = ahead_ms.saturating_sub(STAMP_AHEAD_MS_MAX - CLOCK_SLACK_MS);
+        if ms > 0 {
+            self.sites[place].put_forward(ms);
+            self.record(place, What::ClockAdvanced(ms));
+        }
     }
 }

@@ -14,7 +14,8 @@ use kraken_engine::{
     store::policy,
 };
 
-const RETRY: Retry = Retry { attempts_max: 4, backoff_initial_ms: 300, backoff_max_ms: 4_000 };
+pub(super) const RETRY: Retry =
+    Retry { attempts_max: 4, backoff_initial_ms: 300, backoff_max_ms: 4_000 };
 
 /// The services of every node.
 pub(super) const SERVICES: [&str; 3] = ["db", "log", "web"];

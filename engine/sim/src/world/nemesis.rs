@@ -186,7 +186,7 @@ impl World {
             && self.chance.percent(50)
         {
             self.record(place, What::Acted(attempt.clone()));
-            self.reality.set_all(place, uid, changes);
+            self.act(place, uid, changes);
         }
         self.record(place, What::Ended(attempt.clone()));
     }
@@ -215,6 +215,9 @@ impl World {
     fn drift(&mut self, place: Place) {
         let uid = self.quorum.store.node(&self.sites[place].name).map(|object| object.uid);
         let Some(uid) = uid else { return };
+        if self.chance.percent(15) {
+            self.damage_thing(place, uid);
+        }
         let name = self.chance.pick(&SERVICES).copied().unwrap_or_default();
         let (path, values): (String, &[&str]) = match self.chance.between(0, 3) {
             0..=1 => (service(name), &["FAILED", "STOP", "RUN"]),

@@ -163,9 +163,11 @@ impl World {
     }
 
     /// Has policies limit nothing any more, until that is committed: what they hold back might wait
-    /// for ever.
+    /// for ever. A staged rollout has to end by itself.
     pub(super) fn lift_limits(&mut self) {
-        let limits = |policy: &Policy| policy.limits != Limits::default();
+        let limits = |policy: &Policy| {
+            policy.limits != Limits::default() && POLICIES.contains(&policy.name.as_str())
+        };
         let left = self.quorum.store.rules().policies().filter(|policy| limits(policy));
         let left: Vec<Name> = left.map(|policy| policy.name.clone()).collect();
         for name in &left {

@@ -101,10 +101,16 @@ impl World {
                 self.reality.add(object);
                 self.hosts.extend(object.host().map(|host| (object.uid, host)));
             }
-            let digest = is_there.then(|| digest_of(object));
+            let digest = is_there.then(|| digest_of(&self.quorum.store.enforced(object)));
             self.trace.record(at, of.clone(), What::Written { revision, of, digest });
+            if object.key.is_node() {
+                self.record_desired(object);
+            }
         }
         let leader = self.quorum.leader.unwrap_or_default();
+        if matches!(proposal.command, Command::Pause { .. } | Command::RetryRollout { .. }) {
+            self.record(leader, What::Retried);
+        }
         if let Command::OpenIntents { intents, .. } = &proposal.command {
             let opened = intents.iter().map(|intent| &intent.attempt);
             for usage in used(&self.quorum.store, &opened.collect()) {
@@ -144,9 +150,9 @@ impl World {
     fn learn(&mut self, place: Place, revision: Revision, changes: Vec<Change>) {
         let mut update = CfgUpdate { reached: Some(revision), ..CfgUpdate::default() };
         for change in changes {
-            let object = change.object().clone();
+            let object = change.object();
             match change {
-                Change::Put { .. } => update.set.push(object),
+                Change::Put { .. } => update.set.push(self.holders[place].store.enforced(object)),
                 Change::Removed(_) => update.gone.push(object.uid),
             }
         }
@@ -160,7 +166,7 @@ impl World {
         holder.store = self.quorum.store.clone();
         holder.applied = self.quorum.log.len();
         holder.counted = holder.store.digest_of_objects();
-        let set = self.quorum.store.objects().cloned().collect();
+        let set = holder.store.objects().map(|it| holder.store.enforced(it)).collect();
         let reached = Some(self.quorum.store.revision());
         let update = CfgUpdate { set, reached, ..CfgUpdate::default() };
         self.sites[place].update(update, self.now);

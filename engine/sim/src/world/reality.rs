@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Place,
     modules::{DRAIN, DUTY, LAMP_KIND, LIGHT, MOTD, PHYS, RUN, SERVICES, service},
+    things,
 };
+use crate::invariants::Versions;
 use kraken_engine::model::{
     id::Uid, manifest::NODE_KIND, object::Object, path::Path, value::Value,
 };
@@ -16,6 +18,8 @@ pub(super) struct Reality {
     values: BTreeMap<(Uid, Path), Value>,
     /// What nodes make of posts, each for itself.
     duties: BTreeMap<(Place, Uid, Path), Value>,
+    /// The resources on the machines of nodes.
+    things: BTreeMap<Uid, Versions>,
     known: BTreeSet<Uid>,
 }
 
@@ -49,6 +53,11 @@ impl Reality {
         self.values.get(&(uid, path.clone())) == Some(value)
     }
 
+    /// The resources on the machine of a node.
+    pub(super) fn things(&self, uid: Uid) -> Versions {
+        self.things.get(&uid).cloned().unwrap_or_default()
+    }
+
     fn duty(&self, place: Place, uid: Uid, path: &Path) -> Value {
         let kept = self.duties.get(&(place, uid, path.clone()));
         kept.cloned().unwrap_or_else(|| "OFF".into())
@@ -58,6 +67,14 @@ impl Reality {
     pub(super) fn set(&mut self, place: Place, uid: Uid, path: &Path, value: Value) {
         if path.as_str() == DUTY {
             self.duties.insert((place, uid, path.clone()), value);
+            return;
+        }
+        if let Some(prefix) = things::prefix_of(path) {
+            let held = self.things.entry(uid).or_default();
+            match value.as_str().filter(|it| *it != things::ABSENT) {
+                Some(version) => held.insert(prefix.to_owned(), version.to_owned()),
+                None => held.remove(prefix),
+            };
             return;
         }
         let is_on = value == "ON".into();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::site::Site;
+use super::{site::Site, things};
 use crate::invariants::{Dispatched, What};
 use kraken_engine::{
     model::{
@@ -27,10 +27,11 @@ pub(super) fn digest_of_store(store: &Store) -> u64 {
 }
 
 /// A digest of what a writer wrote of an object. What is only remembered each member has its own
-/// of.
+/// of. A resource that was withdrawn counts as never reported, as its node forgets it in a restart.
 pub(super) fn digest_of_written(dsc: &Dsc, writer: &Name) -> u64 {
     let heard = dsc.iter().filter(|(_, observed)| !observed.is_remembered());
     let written = heard.filter(|(_, observed)| observed.stamp.writer == *writer);
+    let written = written.filter(|it| it.1.value.is_some() || things::prefix_of(it.0).is_none());
     written.fold(0, |digest, (path, observed)| digest ^ sighting_digest(path, observed))
 }
 

@@ -4,6 +4,7 @@ use super::{
     Event, Place, World,
     host::{Fate, Faults, Run, debris, untruth},
     modules::POST_KIND,
+    things,
 };
 use crate::invariants::What;
 use kraken_engine::{
@@ -86,6 +87,7 @@ impl World {
         let started = What::Started {
             attempt: attempt.clone(),
             uid: dispatch.uid,
+            resource: things::changed_by(&dispatch.instance),
             lane,
             reign,
             disruptive,
@@ -136,7 +138,7 @@ impl World {
         }
         let (uid, changes) = (running.object, running.run.changes.clone());
         self.record(place, What::Acted(attempt.clone()));
-        self.reality.set_all(place, uid, changes);
+        self.act(place, uid, changes);
         self.report(place, uid);
     }
 
@@ -152,9 +154,11 @@ impl World {
         }
         let how = match fate {
             Fate::Fails { permanent } => {
-                let paths = changes.into_iter().map(|(path, _)| path);
-                let left = paths.map(|path| {
-                    let left = debris(&path, &mut self.chance);
+                let left = changes.into_iter().map(|(path, to)| {
+                    // A removal that fails does not create the resource.
+                    let removes = things::prefix_of(&path).is_some()
+                        && to.is_none_or(|it| it == things::ABSENT.into());
+                    let left = debris(&path, &mut self.chance).filter(|_| !removes);
                     (path, left)
                 });
                 let left = left.collect();
@@ -162,11 +166,11 @@ impl World {
                 Attempted::Failed { error: "it did not work".to_owned(), permanent }
             }
             Fate::Succeeds | Fate::Lingers => {
-                self.reality.set_all(place, uid, changes);
+                self.act(place, uid, changes);
                 Attempted::Succeeded
             }
             Fate::Denies => {
-                self.reality.set_all(place, uid, changes);
+                self.act(place, uid, changes);
                 Attempted::Failed {
                     error: "it says that it did not work".to_owned(),
                     permanent: false,
@@ -241,7 +245,7 @@ impl World {
             let hosts = place >= self.members;
             return if hosts { self.reality.look_at_duty(place, uid) } else { Vec::new() };
         }
-        self.reality.look(uid, place < self.members)
+        [self.reality.look(uid, place < self.members), self.observe_things(place, uid)].concat()
     }
 
     /// All modules of a node look at everything that they look at.
