@@ -19,7 +19,7 @@ pub fn is_session_path(path: &Path) -> bool {
 
 /// Whether a node got no Cfg in its latest session, because its agent needs an upgrade.
 pub fn is_outdated(dsc: &Dsc) -> bool {
-    let mark = dsc.get(OUTDATED_PATH).filter(|it| it.value.is_some());
+    let mark = dsc.get(OUTDATED_PATH).filter(|it| it.value == Some(true.into()));
     mark.is_some_and(|mark| dsc.get(LINK_PATH).is_none_or(|it| it.stamp.ms <= mark.stamp.ms))
 }
 
