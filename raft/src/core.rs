@@ -29,10 +29,9 @@ use std::{
 };
 
 use kraken_engine::model::{
-    command::{Command, Proposal},
     id::{ClusterId, MemberId},
     quorum::{Exclusion, Leadership},
-    time::{Millis, whole_ms},
+    time::whole_ms,
 };
 use kraken_tls::{Port, Protocol};
 use openraft::{
@@ -367,16 +366,8 @@ impl Core {
             .await
             .ok_or(MembershipError::Timeout)?;
         let cluster = ClusterId::new(node.cluster);
-        let proposal = Proposal {
-            request: None,
-            by: None,
-            author: self.peer.name.clone(),
-            at: Millis::ZERO,
-            command: Command::Found { cluster },
-        };
-        let data = prepare(proposal).map_err(|error| unavailable(error.to_string()))?;
-        // Refused where an earlier attempt got as far as this, which is as good.
-        self.propose(data).await.map_err(|error| unavailable(error.to_string()))?;
+        let entry = admit::founding_entry(cluster, self.peer.name.clone());
+        node.raft.client_write(entry).await.map_err(|error| unavailable(error.to_string()))?;
         let member = MemberId::new(node.member);
         self.set_identity(&Identity::new(cluster, member, Phase::Member))
     }

@@ -14,10 +14,11 @@ use std::{
 use futures_util::StreamExt as _;
 use kraken_engine::{
     model::{
-        command::{Command, Outcome},
+        command::{Command, Outcome, Proposal},
         id::{ClusterId, Revision, Term},
+        time::Millis,
     },
-    store::{Prepared, Store},
+    store::{Effect, Prepared, Store},
 };
 use openraft::{
     ServerState, async_runtime::watch::WatchReceiver as _, errors::ClientWriteError,
@@ -59,6 +60,16 @@ struct Speculative {
     copied_at: Instant,
 }
 
+/// The entry that gives a cluster its id. It needs no admission, and may be in the log twice: its
+/// number is no higher than that of the first term's entry, so it outdates no other effect.
+pub(super) fn founding_entry(cluster: ClusterId, author: String) -> Data {
+    let command = Command::Found { cluster };
+    let proposal = Proposal { request: None, by: None, author, at: Millis::ZERO, command };
+    let (before, mut after, index) = (Store::new(), Store::new(), Revision::new(1));
+    let applied = after.admit(index, Term::default(), &proposal);
+    Data::of(Effect::between(&before, &after, index, &proposal, &applied))
+}
+
 impl Admission {
     /// Frees the copy, unless it is in use.
     pub(super) fn release(&self) {
@@ -94,14 +105,12 @@ impl Node {
     }
 
     /// The entry of each proposal, and the answer for when that is applied.
-    fn admit(&self, state: &mut State, batch: &mut Batch) -> Result<Vec<(Data, Outcome)>, Missed> {
+    fn admit(&self, state: &mut State, batch: &Batch) -> Result<Vec<(Data, Outcome)>, Missed> {
         let not_ready = || Missed::clean("the leader changed");
         let mut copy = self.take_copy(state).ok_or_else(not_ready)?;
         // Uids and the CA depend on the cluster's id, so nothing may come before it.
         if copy.store.cluster() == ClusterId::default() {
-            let is_found = |it: &Proposed| matches!(it.proposal().command, Command::Found { .. });
-            let found = batch.iter().position(|it| is_found(&it.0));
-            batch.swap(0, found.ok_or_else(|| Missed::clean("the cluster is being created"))?);
+            return Err(Missed::clean("the cluster is being created"));
         }
         // Revisions follow the indices of the log.
         let logged = self.log.last().map_or(0, |id| id.index);
@@ -124,9 +133,9 @@ impl Node {
     }
 
     /// Admits proposals, appends their effects, and answers each when its effect is applied.
-    pub(super) async fn append(&self, mut batch: Batch) -> Option<()> {
+    pub(super) async fn append(&self, batch: Batch) -> Option<()> {
         let mut state = self.admission.state.lock().await;
-        let (entries, outcomes): (Vec<_>, Vec<_>) = match self.admit(&mut state, &mut batch) {
+        let (entries, outcomes): (Vec<_>, Vec<_>) = match self.admit(&mut state, &batch) {
             Ok(admitted) => admitted.into_iter().unzip(),
             Err(missed) => {
                 reject(batch, &missed);

@@ -18,7 +18,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use kraken_engine::model::quorum::Consistency;
+use kraken_engine::{
+    model::{id::ClusterId, quorum::Consistency},
+    store::Store,
+};
 
 use super::{
     Core, Node,
@@ -95,7 +98,10 @@ impl Core {
         let deadline = Instant::now() + self.options.timers.request;
         let next = self.join_round(lease).await?;
         let mut applied = self.shared.watch();
-        let caught_up = timeout_at(deadline, applied.wait_for(|applied| *applied >= next)).await;
+        // The founder leads a moment before the cluster has its id, on which keys depend.
+        let is_founded = || self.shared.with(Store::cluster) != Some(ClusterId::default());
+        let is_ready = |applied: &u64| *applied >= next && is_founded();
+        let caught_up = timeout_at(deadline, applied.wait_for(is_ready)).await;
         match caught_up {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ReadError::Stopped),

@@ -2,17 +2,13 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use kraken_engine::{
-    model::{
-        command::{Op, Proposal, Refusal, Target, Targets, Txn},
-        id::Name,
-        manifest::{Extension, Manifest, PathSpec, Type},
-        object::ObjectRef,
-        quorum::Consistency,
-        state::State as Cfg,
-        time::Millis,
-    },
-    store::Effect,
+use kraken_engine::model::{
+    command::{Op, Refusal, Target, Targets, Txn},
+    id::Name,
+    manifest::{Extension, Manifest, PathSpec, Type},
+    object::ObjectRef,
+    quorum::Consistency,
+    state::State as Cfg,
 };
 use tempfile::TempDir;
 
@@ -124,15 +120,19 @@ async fn a_write_that_never_reached_the_log_decides_no_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_write_comes_before_the_cluster_has_its_id() {
+async fn no_write_or_read_comes_before_the_cluster_has_its_id() {
     let folder = TempDir::new().unwrap();
     let name = Name::new("m").unwrap();
     let options = Options::new(folder.path(), (Ipv4Addr::LOCALHOST, 0).into(), name);
     let member = Handle::start(options).await.unwrap();
     let early = (0..50).map(async |number| {
         tokio::time::sleep(Duration::from_millis(number)).await;
-        member.propose(declare(&["/note"])).await.unwrap();
-        member.read_with(Consistency::Stale, Store::cluster).await.unwrap()
+        let is_write = number % 2 == 0;
+        if is_write {
+            member.propose(declare(&["/note"])).await.unwrap();
+        }
+        let consistency = if is_write { Consistency::Stale } else { Consistency::Linearizable };
+        member.read_with(consistency, Store::cluster).await.unwrap()
     });
     let (founded, seen) = tokio::join!(member.init(), futures_util::future::join_all(early));
     founded.unwrap();
