@@ -130,7 +130,7 @@ async fn a_member_that_does_not_vote_at_first() -> Result<()> {
     first.cli.run(&["cluster", "init"]).await?;
     first.sees(1).await?;
     wait_until("it is at the highest feature level", PATIENCE, async || {
-        ensure!(first.cli.run(&["upgrade", "--finish"]).await?.contains("level 4"));
+        ensure!(first.cli.run(&["upgrade", "--finish"]).await?.contains("level 5"));
         Ok(())
     })
     .await?;

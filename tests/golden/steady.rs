@@ -32,7 +32,7 @@ const RULES: &[(&str, &str)] = &[
     (r"cluster [0-9a-f]{1,16} continues", "cluster <id> continues"),
     (r"epoch [0-9]{2,}", "epoch <epoch>"),
     (r"[0-9]+ bytes, by", "<bytes> bytes, by"),
-    (r"[0-9]+ objects (at|as of)", "<count> objects $1"),
+    (r"[0-9]+ objects? (at|as of)", "<count> objects $1"),
     (r"term [0-9]+", "term <term>"),
     (r"member [0-9]+", "member <id>"),
     (r"joined as learner [0-9]+", "joined as learner <id>"),

@@ -79,7 +79,7 @@ impl Batches {
 #[cfg(test)]
 mod tests {
     use kraken_engine::model::{
-        command::{Command, Txn},
+        command::{Command, Targets},
         id::Name,
     };
 
@@ -96,7 +96,7 @@ mod tests {
         let mut batches = Batches::new(quorum.commits());
         for (commits, waits) in [(1, false), (BURST, false), (2, true), (1, true), (1, false)] {
             for _ in 0..commits {
-                quorum.apply(&proposal(Command::Txn(Txn::default())));
+                quorum.apply(&proposal(Command::Freeze { targets: Targets::All }));
             }
             let since = Instant::now();
             assert_eq!(batches.paced().await.unwrap().len(), commits);

@@ -208,7 +208,7 @@ async fn keep(
 #[cfg(test)]
 mod tests {
     use kraken_engine::model::{
-        command::{Command, Txn},
+        command::{Command, Targets},
         id::Name,
         time::Millis,
     };
@@ -263,7 +263,7 @@ mod tests {
         let first = quorum.status().revision;
         // On one thread: the hub has seen nothing of it.
         for _ in 0..6 {
-            quorum.apply(&proposal(Command::Txn(Txn::default())));
+            quorum.apply(&proposal(Command::Freeze { targets: Targets::All }));
         }
         let now = quorum.status().revision;
         assert!(hub.after(first).is_ok(), "as who does not wait is told");
