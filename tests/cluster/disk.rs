@@ -36,8 +36,10 @@ async fn member_with_a_full_disk_ends_and_the_others_go_on() -> Result<()> {
     let edge = cluster.edge()?;
     let mut writes = 0;
     while cluster.job("m3")?.process().is_ok() && writes < WRITES_MAX {
+        // The log holds only the values that change, and equal ones once.
+        let value = |n| format!("{writes}.{n}{}", "x".repeat(VALUE));
         let env: serde_json::Map<String, serde_json::Value> =
-            (0..8).map(|n| (format!("V{n}"), "x".repeat(VALUE).into())).collect();
+            (0..8).map(|n| (format!("V{n}"), value(n).into())).collect();
         let cfg = json!({ "services": { "big": { "env": env } } });
         // That of the moment at which the member goes may fail; its writers try again.
         drop(edge.apply(&json!({ "kind": "node", "name": "big", "cfg": cfg }).to_string()).await);
