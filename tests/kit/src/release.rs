@@ -16,6 +16,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kraken_engine::model::link::OUTDATED_PATH;
 
 use self::answers::{Answers, Request};
 pub use self::options::commands_in;
@@ -50,6 +51,16 @@ const SCRIPT: &str = "script.sh";
 const SETUP: &str = "setup.sh";
 /// Its verbs, with the options of each.
 const OPTIONS: &str = "options.txt";
+
+/// Waits until the leader has replaced the release's declarations with its own.
+async fn declared(edge: &Edge) -> Result<()> {
+    wait_until("the modules are declared anew", PATIENCE, async || {
+        let node = edge.ask(crate::edge::call("GET", "/v1/modules/node")?).await?.body;
+        ensure!(node.to_string().contains(OUTDATED_PATH), "they are those of the release");
+        Ok(())
+    })
+    .await
+}
 
 /// One release, and the folder with what is kept of it.
 #[derive(Debug, Clone)]
@@ -141,11 +152,13 @@ impl Release {
 
     /// What whoever opened the folders answers otherwise than the release did.
     pub async fn differences(&self, edge: &Edge) -> Result<Vec<String>> {
+        declared(edge).await?;
         Ok(self.answers()?.differences(&self.ask(edge, &self.requests(CLIENTS)?).await?))
     }
 
     /// The same of what a backup holds, which is no past and nobody's requests.
     pub async fn differences_of_backup(&self, edge: &Edge) -> Result<Vec<String>> {
+        declared(edge).await?;
         let (mut then, mut now) = (self.answers()?, self.ask(edge, &[]).await?);
         for answers in [&mut then, &mut now] {
             answers.stored.retain(|exchange| !exchange.request.is_of_the_past());

@@ -1,6 +1,6 @@
 //! Requests in a file, a line each, and whether an answer of today has all that one of then had.
 
-use std::str::FromStr;
+use std::{collections::BTreeMap, str::FromStr};
 
 use anyhow::{Context as _, Result};
 use kraken_http::client::Call;
@@ -126,6 +126,7 @@ impl Exchange {
     fn answer_is_in(&self, now: &Self, what: &str, hold: Hold, found: &mut Vec<String>) {
         let (mut then, mut now) = (self.answer.clone(), now.answer.clone());
         for answer in [&mut then, &mut now] {
+            gather_paths(answer);
             // The first revision in an answer is that of the fleet, which goes on.
             if answer.get("items").is_some()
                 && let Some(members) = answer.as_object_mut()
@@ -134,6 +135,21 @@ impl Exchange {
             }
         }
         compare(what, &then, &now, hold, found);
+    }
+}
+
+/// Lists the paths of a module by kind. It does not matter which of its extensions declares one.
+fn gather_paths(module: &mut Json) {
+    let extensions = module.get_mut("extensions").and_then(Json::as_array_mut);
+    let mut kinds = BTreeMap::<String, Vec<Json>>::new();
+    for extension in extensions.into_iter().flatten().filter_map(Json::as_object_mut) {
+        if let Some(Json::Array(paths)) = extension.remove("paths") {
+            let kind = extension.get("kind").map_or_default(Json::to_string);
+            kinds.entry(kind).or_default().extend(paths);
+        }
+    }
+    for (kind, paths) in kinds {
+        module[format!("{kind} /paths")] = paths.into();
     }
 }
 
@@ -156,12 +172,13 @@ fn compare(place: &str, then: &Json, now: &Json, hold: Hold, found: &mut Vec<Str
             }
         }
         (Json::Array(then), Json::Array(now)) => {
+            // The lists of paths in a declaration have no order.
+            let is_of_paths = place.starts_with("GET /v1/modules/")
+                && ["/paths", "/digestOf", "/discovers"].iter().any(|it| place.ends_with(it));
             for (index, then) in then.iter().enumerate() {
                 let place = format!("{place} [{index}]");
-                // The paths of a declaration have no order.
-                let path = then.get("path").filter(|_| place.contains(" /paths "));
-                let named = |path| now.iter().find(|it| it.get("path") == Some(path));
-                match path.map_or_else(|| now.get(index), named) {
+                let is_same = |now: &&Json| path_of(now) == path_of(then);
+                match if is_of_paths { now.iter().find(is_same) } else { now.get(index) } {
                     Some(now) => compare(&place, then, now, hold, found),
                     None => found.push(format!("{place} is missing; it was {then}")),
                 }
@@ -173,6 +190,11 @@ fn compare(place: &str, then: &Json, now: &Json, hold: Hold, found: &mut Vec<Str
         (then, now) if then == now => {}
         (then, now) => found.push(format!("{place} is {now}; it was {then}")),
     }
+}
+
+/// A path, or that of its declaration.
+fn path_of(item: &Json) -> &Json {
+    item.get("path").unwrap_or(item)
 }
 
 fn is_alike(then: &Json, now: &Json) -> bool {
