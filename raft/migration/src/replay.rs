@@ -6,6 +6,7 @@ use kraken_engine::{
     model::{
         command::{Command, Outcome, Proposal},
         id::{Revision, Term},
+        inherit::REGISTRATION_NOTE,
         security::{By, Proof},
     },
     store::{Applied, Effect, Store, level_first},
@@ -14,7 +15,7 @@ use kraken_engine::{
 use crate::{forced::Evidence, recorded::Recorded};
 
 /// From this feature level on, a transaction that changes nothing leaves the revision as it is.
-const QUIET_LEVEL: u32 = 4;
+const LEVEL_4: u32 = 4;
 
 /// The store after the commands so far.
 pub(crate) struct Replay<H> {
@@ -46,7 +47,9 @@ impl<H: Recorded> Replay<H> {
         term: Term,
         proposal: &Proposal,
     ) -> Result<Effect, String> {
-        let (mut after, mut applied) = self.admit(index, term, proposal);
+        let registration = self.as_registration(proposal);
+        let (mut after, mut applied) =
+            self.admit(index, term, registration.as_ref().unwrap_or(proposal));
         let is_covered = index > self.history.after() && Some(&index) <= self.recorded.last();
         let is_repeated = proposal.request.as_ref().and_then(|it| self.store.answer(it)).is_some();
         if self.recorded.contains(&index) {
@@ -56,7 +59,7 @@ impl<H: Recorded> Replay<H> {
         } else if is_covered && !applied.changes.is_empty() && after.revision() == index {
             tracing::info!(%index, "skipping a write that the earlier release has refused");
             return Ok(Effect::default());
-        } else if self.store.level() < QUIET_LEVEL
+        } else if self.store.level() < LEVEL_4
             && proposal.command.txn().is_some()
             && !(is_repeated || is_refused(&applied) || after.revision() == index)
         {
@@ -65,6 +68,15 @@ impl<H: Recorded> Replay<H> {
         let effect = Effect::between(&self.store, &after, index, proposal, &applied);
         self.store.apply(term, &effect).map_err(|error| error.to_string())?;
         Ok(effect)
+    }
+
+    /// Below level 4, a note marked the registration of a node. Today, only its author does.
+    fn as_registration(&self, proposal: &Proposal) -> Option<Proposal> {
+        let note = proposal.command.txn().and_then(|it| it.note.as_deref());
+        (self.store.level() < LEVEL_4 && note == Some(REGISTRATION_NOTE)).then(|| {
+            let subject = proposal.by.as_ref().map_or("", |it| &it.subject);
+            Proposal { by: Some(By::new(subject, Proof::Engine)), ..proposal.clone() }
+        })
     }
 
     fn admit(&self, index: Revision, term: Term, proposal: &Proposal) -> (Store, Applied) {
