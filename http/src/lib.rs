@@ -2,7 +2,7 @@
 //! routes of network boot. The client and the API types are re-exported from their own crates.
 //!
 //! Nothing is decided here. A request becomes a proposal to the quorum or a reading of it; what is
-//! flat inside becomes nested JSON ([`json`], [`view`]), and what goes wrong becomes a [`problem`].
+//! flat inside becomes nested JSON ([`view`]), and what goes wrong becomes a [`problem`].
 
 mod api;
 pub mod boot;
