@@ -64,6 +64,7 @@ pub(crate) struct FeedOptions {
 /// Starts all tasks on the present arbiter. Returns once what is committed so far is known, or
 /// after [`CATCH_UP_MAX`].
 pub(crate) async fn start(options: FeedOptions) -> Peers {
+    options.quorum.observe_with(options.state.observer());
     let commits = Batches::new(options.quorum.commits());
     let is_known = tokio::time::timeout(CATCH_UP_MAX, options.quorum.catch_up()).await.is_ok();
     if is_known {

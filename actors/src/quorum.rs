@@ -10,6 +10,7 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 pub use kraken_engine::{
+    decide::admission::Observer,
     model::quorum::{Consistency, Exclusion, Leadership, Standing, Standings},
     store::Commit,
 };
@@ -29,6 +30,9 @@ pub use self::batches::Batches;
 pub trait Quorum: Send + Sync + 'static {
     /// Has a proposal committed and applied; forwarded to the leader from any member.
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>>;
+
+    /// Sets where the guards of admission read the actual state while this member leads.
+    fn observe_with(&self, observer: Observer);
 
     /// Runs a function over the store at a consistency. It must be quick: it holds up applying.
     fn with_store<'a>(

@@ -1,5 +1,6 @@
 //! What is done next: one [`decider`] a node and lane, with one state machine an object.
 
+pub mod admission;
 pub mod decider;
 mod group;
 pub mod hazards;

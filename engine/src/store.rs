@@ -48,7 +48,7 @@ use imbl::OrdSet;
 use serde::Deserialize;
 
 pub use self::{
-    access::{HIDDEN, may_open},
+    access::{HALT_PATH, HIDDEN, may_open},
     admission::Prepared,
     check::{digest_of, digest_of_changes},
     commit::Commit,

@@ -86,6 +86,7 @@ impl Fixture {
         let clock = Clock::new();
         let (state, stop) =
             start_state(name.clone(), clock).await.ok_or_else(|| refused("no state actor"))?;
+        kraken_actors::quorum::Quorum::observe_with(&*quorum, state.observer());
         let shutdown = CancellationToken::new();
         let observe = Arc::new(|| async { json!({ "state": { "objects": 0 } }) }.boxed());
         let folder = tempfile::tempdir().map_err(|_| refused("no folder"))?;

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kraken_engine::{
+    decide::admission::Observer,
     model::{
         command::{Outcome, Proposal},
         id::{Epoch, MemberId, Revision},
@@ -71,6 +72,11 @@ fn propose(core: &Core, data: Proposed) -> BoxFuture<'_, Result<Outcome, Propose
 }
 
 impl Handle {
+    /// Gives admission its source of the actual state, once. Until then, guarded writes wait.
+    pub fn observe_with(&self, observer: Observer) {
+        self.inner.core.shared.observer.get_or_init(|| observer);
+    }
+
     /// Opens the data folder, listens, and goes on as the member that the folder says, or becomes
     /// one as the options say. Returns when it is one; with [`Bootstrap::Wait`] at once.
     ///

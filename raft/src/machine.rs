@@ -16,6 +16,7 @@ use std::{
 
 use futures_util::{Stream, TryStreamExt};
 use kraken_engine::{
+    decide::admission::Observer,
     model::{
         id::{Revision, Term},
         time::Millis,
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     next: watch::Sender<u64>,
     events: broadcast::Sender<Arc<Commit>>,
     history: OnceLock<History>,
+    pub(crate) observer: OnceLock<Observer>,
     pub(crate) growth: Growth,
     pub(crate) checks: Checks,
     /// The feature level that this member knows.
@@ -89,6 +91,7 @@ impl Shared {
             next: watch::Sender::new(0),
             events: broadcast::Sender::new(EVENTS_MAX),
             history: OnceLock::new(),
+            observer: OnceLock::new(),
             growth: Growth::default(),
             checks: Checks::new(check_entries),
         }

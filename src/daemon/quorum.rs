@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kraken_actors::{
     quorum::{
-        Commit, Consistency, Exclusion, Leadership, Member, Quorum, QuorumError, QuorumStatus,
-        Records, Standings,
+        Commit, Consistency, Exclusion, Leadership, Member, Observer, Quorum, QuorumError,
+        QuorumStatus, Records, Standings,
     },
     registrar::begin_anew,
 };
@@ -210,6 +210,10 @@ fn member(theirs: kraken_raft::Member) -> Option<Member> {
 }
 
 impl Quorum for RaftQuorum {
+    fn observe_with(&self, observer: Observer) {
+        self.raft.observe_with(observer);
+    }
+
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>> {
         Box::pin(async move {
             self.raft.propose(proposal).await.map_err(|it| self.explain(propose_error(it)))

@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use kraken_engine::{
+    decide::admission::{self, Observations},
     model::{
         command::{Command, Outcome, PROPOSAL_BYTES_MAX, Proposal},
         id::{ClusterId, Epoch, MemberId, Name, Revision, Term},
@@ -30,8 +31,8 @@ pub const BACKUP: [&[u8]; 2] = [b"all of ", b"it"];
 const COMMITS_MAX: usize = 1_024;
 
 /// A quorum of one member in memory.
-#[derive(Debug)]
 pub struct MemoryQuorum {
+    observer: std::sync::OnceLock<super::Observer>,
     store: Mutex<Store>,
     index: AtomicU64,
     tls: Mutex<Tls>,
@@ -51,6 +52,7 @@ impl MemoryQuorum {
     /// A quorum that is not founded yet.
     pub fn new(name: Name) -> Self {
         Self {
+            observer: <_>::default(),
             store: Mutex::new(Store::new()),
             index: AtomicU64::new(0),
             tls: Mutex::default(),
@@ -113,10 +115,15 @@ impl MemoryQuorum {
 
     /// Applies a proposal and tells the watchers.
     pub fn apply(&self, proposal: &Proposal) -> Outcome {
+        self.admit(proposal, &Observations::default())
+    }
+
+    fn admit(&self, proposal: &Proposal, observed: &Observations) -> Outcome {
         let mut store = lock(&self.store);
-        let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
+        let index = Revision::new(self.index.fetch_add(1, Ordering::Relaxed) + 1);
         let (before, term) = (store.revision(), Term::new(1));
-        let prepared = store.clone().prepare(Revision::new(index), term, proposal);
+        let admit = |copy: &mut Store| admission::admit(copy, observed, (index, term), proposal);
+        let prepared = store.clone().prepare_with(index, term, proposal, admit);
         let commit = store.apply(term, &prepared.effect);
         assert_eq!(commit.as_ref().err(), None, "{proposal:?}");
         lock(&self.tls).follow(store.security());
@@ -178,6 +185,10 @@ pub fn proposal(command: Command) -> Proposal {
 }
 
 impl Quorum for MemoryQuorum {
+    fn observe_with(&self, observer: super::Observer) {
+        self.observer.get_or_init(|| observer);
+    }
+
     fn propose(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, QuorumError>> {
         async move {
             self.check()?;
@@ -185,7 +196,12 @@ impl Quorum for MemoryQuorum {
             if bytes > PROPOSAL_BYTES_MAX {
                 return Err(QuorumError::TooLarge { bytes, limit: PROPOSAL_BYTES_MAX });
             }
-            Ok(self.apply(&proposal))
+            let is_guarded = self.look(|store| admission::is_guarded(store, &proposal));
+            let seen = match self.observer.get().filter(|_| is_guarded) {
+                Some(observe) => observe().await.unwrap_or_default(),
+                None => <_>::default(),
+            };
+            Ok(self.admit(&proposal, &Observations { seen, members: [self.name.clone()].into() }))
         }
         .boxed()
     }

@@ -1,9 +1,10 @@
 //! Notices that the process was stopped, as on a suspended machine. What it knows of the fleet is
 //! then outdated until it has read its connections.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kraken_engine::{
+    decide::admission::Observer,
     fleet::{Fleet, node::Clock as _, sync::DEAD_AFTER_MS},
     model::{mutex::lock, time::Millis},
 };
@@ -50,6 +51,15 @@ impl StateHandle {
             sleep(wait).await;
         }
         self.read(read).await
+    }
+
+    /// Reads the actual state in the same way, for the guards of admission.
+    pub fn observer(&self) -> Observer {
+        let state = self.clone();
+        Arc::new(move || {
+            let state = state.clone();
+            Box::pin(async move { state.read_current(Fleet::all_dsc).await.ok() })
+        })
     }
 }
 

@@ -18,9 +18,9 @@ use std::{
 
 use kraken_engine::{
     decide::staging::{Checked, DueCheck, Facts, decide},
-    explain::change::{Proposed, plan_change},
+    explain::change::{Proposed, Unplanned, plan_change},
     model::{
-        command::{Command, Op, Txn},
+        command::{Command, Op, Refusal, Txn},
         id::{Revision, Uid},
         inherit,
         manifest::Manifest,
@@ -146,11 +146,16 @@ impl World {
     /// Writes, and checks that the plan of the write has each node that it is to change.
     fn write(&mut self, ops: Vec<Op>) -> Result<(), String> {
         let (store, txn) = (&self.log.store.clone(), Txn { ops, ..Txn::default() });
-        let (dsc, declared, at) = (BTreeMap::new(), <_>::default(), millis(self.now));
-        let plan = plan_change(Proposed { store, dsc, declared, txn: txn.clone(), at }, |_, _| {
-            ControlFlow::Continue(())
-        });
+        let (observed, declared, at) = (<_>::default(), <_>::default(), millis(self.now));
+        let plan =
+            plan_change(Proposed { store, observed, declared, txn: txn.clone(), at }, |_, _| {
+                ControlFlow::Continue(())
+            });
         self.apply(Command::Txn(txn))?;
+        // The rollouts must also hold without the guards, but such a write has no plan.
+        if let Err(Unplanned::Refused(Refusal::Hazard(_))) = plan {
+            return Ok(());
+        }
         let plan = plan.map_err(|it| it.to_string())?;
         let readers = plan.readers().into_values().flatten().map(|it| it.uid);
         let planned: BTreeSet<Uid> =

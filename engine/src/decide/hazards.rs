@@ -1,14 +1,10 @@
 //! Finds the writes that would end work or lose machines in a way that no step's guard can hold.
-//! The store cannot refuse them, because that takes the actual state.
 
 mod adoption;
 
-use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    spared_by_operator,
-    staging::{Facts, dry_run},
-};
+use super::{spared_by_operator, staging::Facts};
 use crate::{
     model::{
         batch::{self, slurm},
@@ -58,7 +54,7 @@ fn sets_adopts(op: &Op) -> bool {
 }
 
 /// Whether only the result of an operation shows its hazards.
-fn needs_dry_run(op: &Op) -> bool {
+fn shows_in_result(op: &Op) -> bool {
     sets_address(op) || edits_retained(op) || adopts(op) || sets_adopts(op)
 }
 
@@ -114,31 +110,35 @@ fn deleted(txn: &Txn) -> impl Iterator<Item = &ObjectRef> {
 }
 
 /// Whether it is worth asking [`find`] about a transaction.
-pub fn may_have(txn: &Txn) -> bool {
+pub(super) fn may_have(txn: &Txn) -> bool {
     let deletes = |op: &Op| {
         let kinds = [NODE_KIND, MACHINE, GROUP, APPLICATION];
         matches!(op, Op::Delete { object, .. } if kinds.contains(&object.kind.as_str()))
     };
-    txn.ops.iter().any(|op| needs_dry_run(op) || deletes(op) || relabelled(op).is_some())
+    txn.ops.iter().any(|op| shows_in_result(op) || deletes(op) || relabelled(op).is_some())
         || rollback_target(txn).is_some()
         || templates(txn).next().is_some()
 }
 
-/// Why a transaction must not be written, with the remedy. `is_urgent` stands for `--now`.
-pub fn find(facts: Facts<'_>, txn: &Txn, is_urgent: bool) -> Option<String> {
-    let store = facts.store;
+/// Why a transaction with this result must not be written, with the remedy.
+pub(super) fn find(
+    facts: Facts<'_>,
+    txn: &Txn,
+    after: &Store,
+    changes: &[Change],
+) -> Option<String> {
+    let (store, is_urgent) = (facts.store, txn.is_urgent());
     let objects = deleted(txn).filter_map(|it| store.find(it));
     let kept = objects.filter(|it| store.shows(it) && !it.deleting).find_map(|it| keeps(facts, it));
-    let result = LazyCell::new(|| dry_run(facts, txn));
-    let kept = kept.or_else(|| undone_adoption(store, txn, || &result.0));
-    let kept = kept.or_else(|| lost_protection(store, txn, || &result.0).filter(|_| !is_urgent));
+    let kept = kept.or_else(|| undone_adoption(store, txn, after));
+    let kept = kept.or_else(|| lost_protection(store, txn, after).filter(|_| !is_urgent));
     let kept = kept.or_else(|| txn.ops.iter().find_map(|op| abandoned_jobs(facts, op)));
     let edits: Vec<_> = templates(txn).filter_map(|it| slurm_edit(store, it)).collect();
-    if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(needs_dry_run) {
+    if kept.is_some() || edits.is_empty() && !txn.ops.iter().any(shows_in_result) {
         return kept;
     }
     let is_shown = |it: &&Change| matches!(it, Change::Put { .. }) && store.shows(it.object());
-    let (after, changes): (_, Vec<_>) = (&result.0, result.1.iter().filter(is_shown).collect());
+    let changes: Vec<_> = changes.iter().filter(is_shown).collect();
     let moved = changes.iter().find_map(|it| moved_provider(facts, it.before()?, it.object()));
     let doubt = moved.or_else(|| edits.iter().find_map(|it| unlisted(facts, after, it)));
     let surplus = || changes.iter().find_map(|it| returned(after, it.before()?, it.object()));
@@ -198,12 +198,12 @@ fn keeps_node(facts: Facts<'_>, node: &Arc<Object>) -> Option<String> {
 
 /// A write cannot remove its own guard: it may not take the label `protect=true` from an object
 /// and also change that object or its group, as a rollback or an outdated manifest would.
-fn lost_protection<'a>(store: &Store, txn: &Txn, after: impl Fn() -> &'a Store) -> Option<String> {
+fn lost_protection(store: &Store, txn: &Txn, after: &Store) -> Option<String> {
     let written = txn.ops.iter().filter_map(relabelled).filter_map(|it| store.find(it));
-    let is_changed = |old: &Object| after().object(old.uid).is_some_and(|it| it.cfg != old.cfg);
+    let is_changed = |old: &Object| after.object(old.uid).is_some_and(|it| it.cfg != old.cfg);
     let lost = written.filter(|it| it.is_protected() && store.shows(it)).find(|old| {
         let owner = old.owner.and_then(|it| store.object(it));
-        after().object(old.uid).is_some_and(|it| !it.is_protected())
+        after.object(old.uid).is_some_and(|it| !it.is_protected())
             && [*old].into_iter().chain(owner).any(|it| is_changed(it))
     })?;
     Some(format!(
@@ -305,14 +305,11 @@ fn crowding_adoption(facts: Facts<'_>, after: &Store, change: &Change) -> Option
 
 /// A rollback restores the size of a group but does not release an adopted machine, so the group
 /// would destroy an older one.
-fn undone_adoption<'a>(store: &Store, txn: &Txn, after: impl Fn() -> &'a Store) -> Option<String> {
+fn undone_adoption(store: &Store, txn: &Txn, after: &Store) -> Option<String> {
     let to = rollback_target(txn)?;
     let is_adopted =
         |it: &&Arc<Object>| it.uid.is_after(to) && !it.deleting && it.cfg.get(ADOPTS).is_some();
-    let mut adopted = store.of_kind(MACHINE).filter(is_adopted).peekable();
-    adopted.peek()?;
-    let after = after();
-    adopted.find_map(|machine| {
+    store.of_kind(MACHINE).filter(is_adopted).find_map(|machine| {
         let (old, new) = (store.object(machine.owner?)?, after.object(machine.owner?)?);
         let size = new.cfg.count("/size").unwrap_or_default();
         let is_exposed =

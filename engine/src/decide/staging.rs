@@ -29,10 +29,9 @@ use std::{
     sync::Arc,
 };
 
-pub(super) use self::guard::dry_run;
+pub(super) use self::guard::{may_unguard, repeated_by, unguarded_by};
 pub use self::{
     check::{Checked, DueCheck},
-    guard::{Repetition, Unguarded, may_unguard, repeated_by, unguarded_by},
     overview::Overview,
     results::urgent_suspect,
     survey::{RolloutState, Survey},

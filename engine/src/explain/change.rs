@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use super::{PlanView, Scene};
 use crate::{
+    decide::admission::{Observations, rehearse},
     model::{
         batch,
-        command::{Command, OPS_MAX, Op, Outcome, Proposal, Refusal, Txn},
-        dsc::{Dsc, Observed, Stamp},
+        command::{Command, OPS_MAX, Outcome, Refusal, Txn},
+        dsc::{Observed, Stamp},
         footprint::Footprint,
-        id::{Revision, Term, Uid},
+        id::Uid,
         inherit,
         object::{Object, ObjectRef},
         program::Declarations,
         resource::{self, inspection::Comparison},
-        security::{By, Proof},
         time::Millis,
         value::Value,
     },
@@ -42,8 +42,8 @@ pub const DETAILED_NODES_MAX: usize = 20;
 pub struct Proposed<'a> {
     /// Cfg as it is.
     pub store: &'a Store,
-    /// What was seen, by object.
-    pub dsc: BTreeMap<Uid, Arc<Dsc>>,
+    /// The actual state, and the members.
+    pub observed: Observations,
     /// What would be declared before that.
     pub declared: Declarations,
     /// What would be written; at most [`CHANGE_OPS_MAX`] operations.
@@ -65,6 +65,8 @@ pub struct ChangePlan {
     pub untouched: usize,
     /// How many writes it takes.
     pub writes: usize,
+    /// The warnings of the guards.
+    pub warnings: Vec<String>,
     /// The fleet as it would be.
     pub scene: Scene,
 }
@@ -161,16 +163,21 @@ pub fn plan_change(
     proposed: Proposed<'_>,
     mut told: impl FnMut(usize, usize) -> ControlFlow<()>,
 ) -> Result<ChangePlan, Unplanned> {
-    let Proposed { store: before, dsc, declared, txn, at } = proposed;
-    let mut store = before.clone();
-    let installed = if declared.manifests.is_empty() {
-        Vec::new()
-    } else {
-        apply(&mut store, declared.into(), at)?
+    let Proposed { store: before, observed, declared, txn, at } = proposed;
+    let (mut store, mut warnings) = (before.clone(), Vec::new());
+    let mut apply = |command| {
+        let applied = rehearse(&mut store, &observed, command, at);
+        match applied.outcome {
+            Outcome::Applied { warnings: own, .. } => warnings.extend(own),
+            Outcome::Refused(refusal) => return Err(refusal),
+        }
+        Ok(applied.changes)
     };
-    let is_urgent = txn.ops.first() == Some(&Op::Now);
-    let (changes, writes) = write(&mut store, installed, txn, at)?;
-    let scene = Scene::new(store, dsc);
+    let installed =
+        if declared.manifests.is_empty() { Vec::new() } else { apply(declared.into())? };
+    let is_urgent = txn.is_urgent();
+    let (changes, writes) = write(installed, txn, apply)?;
+    let scene = Scene::new(store, observed.seen);
     let (mut planner, mut objects) = (Planner::new(), Vec::with_capacity(changes.len()));
     let of = changes.len();
     let mut inheriting = 0;
@@ -193,6 +200,7 @@ pub fn plan_change(
         still: objects.iter().filter(|object| object.cost_ms() == 0).count(),
         untouched: before.objects().count().saturating_sub(known),
         writes,
+        warnings,
         objects,
         scene,
     })
@@ -201,10 +209,9 @@ pub fn plan_change(
 /// Writes to a copy of the store; says what is changed, in order of kind and name, and how many
 /// writes it takes.
 fn write(
-    store: &mut Store,
     earlier: Vec<Change>,
     txn: Txn,
-    at: Millis,
+    mut apply: impl FnMut(Command) -> Result<Vec<Change>, Refusal>,
 ) -> Result<(Vec<Change>, usize), Refusal> {
     if txn.ops.len() > CHANGE_OPS_MAX {
         let what = "the number of operations".to_owned();
@@ -218,26 +225,13 @@ fn write(
         let preconditions = std::mem::take(&mut preconditions);
         let ops = ops.by_ref().take(OPS_MAX).collect();
         let part = Txn { preconditions, ops, note: note.clone() };
-        let made = apply(store, Command::Txn(part), at)?;
+        let made = apply(Command::Txn(part))?;
         changes.extend(made.into_iter().map(|change| (change.object().uid, change)));
         writes += 1;
     }
     let mut changes: Vec<Change> = changes.into_values().collect();
     changes.sort_by(|a, b| a.object().key.cmp(&b.object().key));
     Ok((changes, writes))
-}
-
-/// Carries a command out on a copy of the store; says what it changed.
-fn apply(store: &mut Store, command: Command, at: Millis) -> Result<Vec<Change>, Refusal> {
-    let next = Revision::new(store.revision().get().saturating_add(1));
-    // The store is a copy, seen by who asks if their rights have limits.
-    let by = Some(By::new("", Proof::Owner));
-    let proposal = Proposal { request: None, by, author: String::new(), at, command };
-    let applied = store.admit(next, Term::default(), &proposal);
-    match applied.outcome {
-        Outcome::Applied { .. } => Ok(applied.changes),
-        Outcome::Refused(refusal) => Err(refusal),
-    }
 }
 
 fn planned(

@@ -64,9 +64,26 @@ pub fn is_by_engine(author: &str) -> bool {
 /// Names one request of one client for the time that it may be repeated.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RequestId(
-    /// A text of the client's choosing, unique to the request; at most 64 bytes count.
+    /// A string that is unique to the request.
     pub Arc<str>,
 );
+
+/// The length of a key with its colon, and the same with a fingerprint.
+const KEY_BYTES: usize = 33;
+const KEYED_BYTES: usize = KEY_BYTES + 16;
+
+impl RequestId {
+    /// The id of one part of a request. The key is a hash of the client's name for the request, and
+    /// the fingerprint one of its content. Admission refuses a key with a second fingerprint.
+    pub fn keyed(key: u128, fingerprint: u64, part: &str) -> Self {
+        Self(format!("{key:032x}:{fingerprint:016x}{part}").into())
+    }
+
+    /// The key of such an id, and the same with the fingerprint.
+    pub(crate) fn key(&self) -> Option<(&str, &str)> {
+        self.0.get(..KEY_BYTES).filter(|it| it.ends_with(':')).zip(self.0.get(..KEYED_BYTES))
+    }
+}
 
 /// What may be asked of the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,6 +220,13 @@ pub struct Txn {
     pub ops: Vec<Op>,
     /// A word to those who read the history.
     pub note: Option<String>,
+}
+
+impl Txn {
+    /// Whether it skips the stages of rollouts.
+    pub fn is_urgent(&self) -> bool {
+        self.ops.first() == Some(&Op::Now)
+    }
 }
 
 impl Command {
@@ -395,7 +419,17 @@ pub enum Outcome {
         changed: Vec<Uid>,
         /// Attempts whose intents were refused, each with why.
         refused_intents: Vec<(AttemptId, String)>,
+        /// What guards have let pass with a warning.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
     /// Refused; nothing was changed.
     Refused(Refusal),
+}
+
+impl Outcome {
+    /// A write without refused intents or warnings.
+    pub fn applied(revision: Revision, changed: Vec<Uid>) -> Self {
+        Self::Applied { revision, changed, refused_intents: Vec::new(), warnings: Vec::new() }
+    }
 }

@@ -12,8 +12,8 @@ mod templates;
 
 use std::sync::Arc;
 
-pub use self::paths::may_open;
 pub(super) use self::paths::names_secret;
+pub use self::{paths::may_open, profiles::HALT_PATH};
 use super::{Freeze, Scope, Store, freeze::scopes, history::Record, restore::NEEDS_ADMIN};
 use crate::model::{
     command::{Command, Op, Proposal, Refusal, Targets},
@@ -107,7 +107,7 @@ impl Store {
     }
 
     /// The view through which a proposal is applied; none where roles are not held against it.
-    pub(super) fn view_of(&self, proposal: &Proposal) -> Result<Option<Arc<View>>, Refusal> {
+    pub(crate) fn view_of(&self, proposal: &Proposal) -> Result<Option<Arc<View>>, Refusal> {
         if self.view.is_some() {
             return Ok(self.view.clone());
         }

@@ -1,4 +1,5 @@
-//! Admission: runs a proposal through the rules of this release, and computes its effect.
+//! Runs a proposal through the store's rules, and computes its effect. `decide::admission` adds the
+//! guards.
 //!
 //! Only a leader admits writes, on a copy of the store that has its uncommitted effects. A plan is
 //! the same admission on a copy that is thrown away. A proposal is admitted whole or refused whole.
@@ -27,7 +28,7 @@ pub struct Prepared {
 }
 
 impl Applied {
-    fn unchanged(outcome: Outcome) -> Self {
+    pub(crate) fn unchanged(outcome: Outcome) -> Self {
         Self { outcome, changes: Vec::new(), declared: false }
     }
 }
@@ -36,6 +37,17 @@ impl Store {
     /// Admits a proposal as the leader of `term`, and leaves this copy as its effect will leave the
     /// store. `index` must be higher than that of all effects before, also uncommitted ones.
     pub fn prepare(&mut self, index: Revision, term: Term, proposal: &Proposal) -> Prepared {
+        self.prepare_with(index, term, proposal, |store| store.admit(index, term, proposal))
+    }
+
+    /// The same with an admission that adds guards to [`admit`](Self::admit).
+    pub fn prepare_with(
+        &mut self,
+        index: Revision,
+        term: Term,
+        proposal: &Proposal,
+        admit: impl FnOnce(&mut Self) -> Applied,
+    ) -> Prepared {
         // Without the large trees, which would otherwise be copied on write.
         let (objects, keys, requests, owned) = <_>::default();
         let before = Self { objects, keys, requests, owned, ..self.clone() };
@@ -44,7 +56,7 @@ impl Store {
             effect.basis = Some((term, before.sequence));
             Prepared { bytes: effect.encode(), effect, applied }
         };
-        let applied = self.admit(index, term, proposal);
+        let applied = admit(self);
         let mut prepared = encoded(self, applied);
         if prepared.bytes.len() > EFFECT_BYTES_MAX {
             let earlier = prepared.applied.changes.iter();
@@ -81,6 +93,9 @@ impl Store {
     pub fn admit(&mut self, index: Revision, term: Term, proposal: &Proposal) -> Applied {
         if let Some(outcome) = proposal.request.as_ref().and_then(|it| self.requests.answer(it)) {
             return Applied::unchanged(outcome);
+        }
+        if proposal.request.as_ref().is_some_and(|it| self.requests.is_reused(it)) {
+            return Applied::unchanged(Outcome::Refused(Refusal::RequestReused));
         }
         let write = staging::Write::of(proposal, self);
         let mut applied = match self.execute_as_caller(index, term, proposal) {
@@ -216,8 +231,7 @@ impl Store {
     pub(super) fn applied(&mut self, revision: Revision, changes: Vec<Change>) -> Applied {
         self.revision = revision;
         let changed = changes.iter().map(|change| change.object().uid).collect();
-        let outcome = Outcome::Applied { revision, changed, refused_intents: Vec::new() };
-        Applied { outcome, changes, declared: false }
+        Applied { outcome: Outcome::applied(revision, changed), changes, declared: false }
     }
 }
 

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     model::{
-        command::{Command, Intent, Outcome, Proposal, RequestId},
+        command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
         id::{ClusterId, Epoch, Revision, Term, Uid},
         manifest::Manifest,
         object::Object,
@@ -157,7 +157,10 @@ impl Effect {
         }
         effect.records = Store::diff(Some(before), after, &mut differ);
         effect.states = differ.states;
-        if proposal.request.as_ref().is_none_or(|it| !after.requests.contains(it)) {
+        // The id stays with the request that has used it first.
+        if proposal.request.as_ref().is_none_or(|it| !after.requests.contains(it))
+            && applied.outcome != Outcome::Refused(Refusal::RequestReused)
+        {
             effect.author = Author::of(proposal, applied);
             effect.answer = proposal.request.clone().map(|it| (it, applied.outcome.with(&[])));
         }
@@ -283,10 +286,11 @@ impl Outcome {
     /// The same outcome with these changes.
     pub(super) fn with(&self, changes: &[Change]) -> Self {
         match self {
-            Self::Applied { revision, refused_intents, .. } => Self::Applied {
+            Self::Applied { revision, refused_intents, warnings, .. } => Self::Applied {
                 revision: *revision,
                 changed: changes.iter().map(|it| it.object().uid).collect(),
                 refused_intents: refused_intents.clone(),
+                warnings: warnings.clone(),
             },
             Self::Refused(_) => self.clone(),
         }

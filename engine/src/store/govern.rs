@@ -52,8 +52,12 @@ impl Store {
                 self.intents.insert(intent.attempt.clone(), intent.clone());
             }
         }
-        let outcome =
-            Outcome::Applied { revision: self.revision, changed: Vec::new(), refused_intents };
+        let outcome = Outcome::Applied {
+            revision: self.revision,
+            changed: Vec::new(),
+            refused_intents,
+            warnings: Vec::new(),
+        };
         Applied { outcome, changes: Vec::new(), declared: false }
     }
 

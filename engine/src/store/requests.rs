@@ -5,7 +5,6 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Store;
 use crate::model::{
     command::{Outcome, RequestId},
     id::{Revision, Uid},
@@ -34,8 +33,8 @@ pub(super) enum Packed {
 
 impl Packed {
     fn new(outcome: &Outcome) -> Self {
-        if let Outcome::Applied { revision, changed, refused_intents } = outcome
-            && let ([uid], []) = (&changed[..], &refused_intents[..])
+        if let Outcome::Applied { revision, changed, refused_intents, warnings } = outcome
+            && let ([uid], [], []) = (&changed[..], &refused_intents[..], &warnings[..])
         {
             return Self::One(*revision, *uid);
         }
@@ -44,9 +43,7 @@ impl Packed {
 
     fn unpack(&self) -> Outcome {
         match *self {
-            Self::One(revision, uid) => {
-                Outcome::Applied { revision, changed: vec![uid], refused_intents: Vec::new() }
-            }
+            Self::One(revision, uid) => Outcome::applied(revision, vec![uid]),
             Self::Other(ref outcome) => Outcome::clone(outcome),
         }
     }
@@ -111,6 +108,14 @@ impl Requests {
         self.places.contains_key(request)
     }
 
+    /// Whether the key of a request is remembered with another fingerprint.
+    pub(super) fn is_reused(&self, request: &RequestId) -> bool {
+        request.key().is_some_and(|(key, whole)| {
+            let later = self.places.range(RequestId(key.into())..).map(|it| &it.0.0);
+            later.take_while(|it| it.starts_with(key)).any(|it| !it.starts_with(whole))
+        })
+    }
+
     /// Keeps an answer to an entry of a time, and lets go of what is too old or too much.
     pub(super) fn keep(&mut self, request: RequestId, outcome: &Outcome, at: Millis) {
         self.pass_time(at);
@@ -153,14 +158,6 @@ impl Requests {
     }
 }
 
-impl Store {
-    /// The remembered requests whose ids begin with a prefix.
-    pub fn requests_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
-        let later = self.requests.places.range(RequestId(prefix.into())..);
-        later.map(|(request, _)| &*request.0).take_while(move |id| id.starts_with(prefix))
-    }
-}
-
 impl FromIterator<CachedOutcome> for Requests {
     fn from_iter<I: IntoIterator<Item = CachedOutcome>>(all: I) -> Self {
         let mut requests = Self::default();
@@ -200,7 +197,12 @@ mod tests {
         let refused_intents = vec![refused; number as usize % 2];
         match number % 7 {
             0 => Outcome::Refused(Refusal::Unfit(number.to_string())),
-            _ => Outcome::Applied { revision, changed: changed.collect(), refused_intents },
+            _ => Outcome::Applied {
+                revision,
+                changed: changed.collect(),
+                refused_intents,
+                warnings: Vec::new(),
+            },
         }
     }
 

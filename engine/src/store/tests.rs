@@ -54,6 +54,7 @@ fn answers_are_kept_up_to_their_limits() {
         revision: Revision::new(1),
         changed: vec![Uid::from_bytes([0; 16]); uids],
         refused_intents: Vec::new(),
+        warnings: Vec::new(),
     };
     for number in 0..=REQUESTS_MAX {
         requests.keep(id(number), &outcome(1), Millis::ZERO);

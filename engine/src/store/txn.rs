@@ -32,7 +32,7 @@ pub(super) fn apply(
     by: Option<&By>,
     txn: &Txn,
 ) -> Result<Vec<Change>, Refusal> {
-    let is_urgent = txn.ops.first() == Some(&Op::Now);
+    let is_urgent = txn.is_urgent();
     let marks =
         usize::from(is_urgent) + usize::from(matches!(txn.ops.last(), Some(Op::Undo { .. })));
     if txn.ops.len() > OPS_MAX + marks {

@@ -42,6 +42,11 @@ impl From<Refusal> for Problem {
             Refusal::Forbidden(why) => Self::Forbidden(why),
             Refusal::Denied(_) | Refusal::Security(_) => Self::SecurityRefused(text),
             Refusal::NoSuchThing(what) => Self::NoSuchThing(what),
+            Refusal::Hazard(_) => Self::InUse { text, faults: Vec::new(), more: 0 },
+            Refusal::ImageChanged(image) => {
+                Self::Invalid(vec![Fault { object: Some(image.to_string()), ..Fault::new(text) }])
+            }
+            Refusal::RequestReused => Self::RequestIdReused,
             Refusal::BuiltIn(_) => Self::BuiltIn(text),
             Refusal::NoSuchModule(module) => Self::NoSuchThing(format!("module {module}")),
         }

@@ -6,7 +6,6 @@
 mod authenticate;
 mod browsers;
 mod caller;
-pub(crate) mod halt;
 mod needs;
 pub(crate) mod oidc;
 mod recent;

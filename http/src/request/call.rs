@@ -8,6 +8,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use kraken_actors::quorum::{Consistency, read};
 use kraken_engine::{
+    decide::admission::{self, Observations},
+    fleet::Fleet,
     model::{
         command::{Command, Outcome, Proposal, Refusal},
         id::{Epoch, Revision, Term},
@@ -138,6 +140,14 @@ impl Call {
 
     /// Has a command committed.
     pub(crate) async fn propose(&self, command: Command) -> Result<Done, Problem> {
+        Ok(self.propose_warned(command).await?.0)
+    }
+
+    /// The same, with the warnings of its admission.
+    pub(crate) async fn propose_warned(
+        &self,
+        command: Command,
+    ) -> Result<(Done, Vec<String>), Problem> {
         let proposed = self.try_propose(command).await;
         metrics::proposed(match &proposed {
             Ok(_) => metrics::APPLIED,
@@ -173,6 +183,13 @@ impl Call {
         Box::pin(self.try_out(proposal, is_exempt)).await
     }
 
+    /// What the guards of admission read, as this member has it.
+    pub(crate) async fn observe(&self) -> Result<Observations, Problem> {
+        let api = &self.shared.api;
+        let members = api.quorum.status().members.into_iter().map(|it| it.name).collect();
+        Ok(Observations { seen: api.state.read_current(Fleet::all_dsc).await?, members })
+    }
+
     /// Admits a proposal on a copy of the store, with the caller's rights.
     pub(crate) async fn try_out(
         &self,
@@ -184,7 +201,11 @@ impl Call {
         let (mut store, proposal) =
             (store.seen_by(self.rights(store.security())?), proposal.clone());
         let next = Revision::new(store.revision().get() + 1);
-        match offload(move || store.admit(next, Term::default(), &proposal).outcome).await? {
+        let is_guarded = admission::is_guarded(&store, &proposal);
+        let observed = if is_guarded { self.observe().await? } else { Observations::default() };
+        let place = (next, Term::default());
+        let admit = move || admission::admit(&mut store, &observed, place, &proposal).outcome;
+        match offload(admit).await? {
             Outcome::Refused(refusal) if !is_exempt => return Err(refusal.into()),
             Outcome::Refused(Refusal::Forbidden(why)) => self.shared.tolerate(&self.caller, why),
             _ => {}
@@ -192,7 +213,7 @@ impl Call {
         Ok(())
     }
 
-    async fn try_propose(&self, command: Command) -> Result<Done, Problem> {
+    async fn try_propose(&self, command: Command) -> Result<(Done, Vec<String>), Problem> {
         let api = &self.shared.api;
         let proposal = Proposal {
             request: self.request_id()?,
@@ -202,7 +223,6 @@ impl Call {
             command,
         };
         self.judge_first(&proposal).await?;
-        self.check_request_id().await?;
         let proposed = api.clock.micros();
         let proposing = api.quorum.propose(proposal);
         match tokio::time::timeout(self.shared.limits.quorum_timeout, proposing).await {
@@ -211,7 +231,10 @@ impl Call {
             Ok(Ok(outcome)) => {
                 let done = self.done(&outcome)?;
                 self.tell(&done, proposed);
-                Ok(done)
+                match outcome {
+                    Outcome::Applied { warnings, .. } => Ok((done, warnings)),
+                    Outcome::Refused(refusal) => Err(refusal.into()),
+                }
             }
         }
     }

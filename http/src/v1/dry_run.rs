@@ -23,7 +23,6 @@ use std::{
 use kraken_actors::{quorum::Consistency, task};
 use kraken_engine::{
     explain::change::{ChangePlan, ObjectChange, Proposed, Unplanned, plan_change},
-    fleet::Fleet,
     model::{
         command::Txn,
         footprint::Footprint as _,
@@ -81,16 +80,17 @@ pub(crate) async fn answer(
     }
     let revision = store.revision();
     let declares = Declares::of(&store, &declared.manifests);
-    let dsc = call.shared.api.state.read(Fleet::all_dsc).await?;
+    let observed = call.observe().await?;
     let at = call.shared.api.clock.wall();
     let far = Arc::new(Far::default());
     let told = far.clone();
     let (members, now) = (members(call), call.shared.api.clock.moment());
     let (scope, asker) = (Scope::of(call, &txn), Asker::of(call));
     let work = move || {
-        let seen = dsc.clone();
-        let proposed = Proposed { store: &store, dsc, declared, txn, at };
+        let seen = observed.seen.clone();
+        let proposed = Proposed { store: &store, observed, declared, txn, at };
         let mut plan = plan_change(proposed, |done, of| told.tell(done, of))?;
+        warnings.append(&mut plan.warnings);
         let mut moves = moves::of(&store, &plan, &members, now);
         let (evaluated, mut unrenderable) = instances::add(&store, &mut plan, &mut moves);
         let (answered, invalid) = preview::add(asker, (&store, &evaluated), &mut plan, &mut moves);

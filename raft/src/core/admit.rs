@@ -13,9 +13,10 @@ use std::{
 
 use futures_util::StreamExt as _;
 use kraken_engine::{
+    decide::admission::{self, Observations},
     model::{
         command::{Command, Outcome, Proposal},
-        id::{ClusterId, Revision, Term},
+        id::{ClusterId, Name, Revision, Term},
         time::Millis,
     },
     store::{Effect, Prepared, Store},
@@ -29,7 +30,7 @@ use tokio::{sync::Mutex, time::Instant};
 use super::{Node, batch::Batch, propose::Missed, write::reject};
 use crate::{
     runtime::blocking_if,
-    types::{Answer, Data, Proposed},
+    types::{Answer, Data},
 };
 
 /// After this time the copy is taken again, so that it shares its memory with the store.
@@ -58,6 +59,29 @@ struct Speculative {
     /// The number of the latest effect before it was copied.
     after: u64,
     copied_at: Instant,
+}
+
+impl Speculative {
+    /// Admits a proposal under the next number, unless its guards need what was not observed.
+    fn prepare(
+        &mut self,
+        latest: &mut u64,
+        proposal: &Proposal,
+        observed: Option<&Observations>,
+    ) -> Option<(Data, Outcome)> {
+        if observed.is_none() && admission::is_guarded(&self.store, proposal) {
+            return None;
+        }
+        *latest += 1;
+        let (index, term) = (Revision::new(*latest), Term::new(self.term));
+        let admit = |store: &mut Store| match observed {
+            Some(observed) => admission::admit(store, observed, (index, term), proposal),
+            None => store.admit(index, term, proposal),
+        };
+        let Prepared { effect, bytes, applied } =
+            self.store.prepare_with(index, term, proposal, admit);
+        Some((Data::new(bytes.into(), effect), applied.outcome))
+    }
 }
 
 /// The entry that gives a cluster its id. It needs no admission, and may be in the log twice: its
@@ -104,8 +128,19 @@ impl Node {
         })
     }
 
+    async fn observe(&self) -> Option<Observations> {
+        let seen = self.shared.observer.get()?().await?;
+        let membership = self.metrics().membership_config;
+        let members = membership.nodes().filter_map(|it| Name::new(&it.1.name).ok()).collect();
+        Some(Observations { seen, members })
+    }
+
     /// The entry of each proposal, and the answer for when that is applied.
-    fn admit(&self, state: &mut State, batch: &Batch) -> Result<Vec<(Data, Outcome)>, Missed> {
+    async fn admit(
+        &self,
+        state: &mut State,
+        batch: &Batch,
+    ) -> Result<Vec<(Data, Outcome)>, Missed> {
         let not_ready = || Missed::clean("the leader changed");
         let mut copy = self.take_copy(state).ok_or_else(not_ready)?;
         // Uids and the CA depend on the cluster's id, so nothing may come before it.
@@ -115,19 +150,23 @@ impl Node {
         // Revisions follow the indices of the log.
         let logged = self.log.last().map_or(0, |id| id.index);
         state.index = state.index.max(copy.store.sequence().get()).max(logged);
-        let mut prepare = |proposed: &Proposed| {
-            state.index += 1;
-            let (index, term) = (Revision::new(state.index), Term::new(copy.term));
-            let Prepared { effect, bytes, applied } =
-                copy.store.prepare(index, term, proposed.proposal());
-            (Data::new(bytes.into(), effect), applied.outcome)
-        };
         let is_long = batch.iter().any(|it| it.0.may_take_long());
-        let all = || blocking_if(is_long, || batch.iter().map(|it| prepare(&it.0)).collect());
-        // After a panic only the copy is half changed, and it is dropped.
-        let admitted = catch_unwind(AssertUnwindSafe(all));
-        let admitted =
-            admitted.map_err(|_| Missed::clean("admission failed; see the leader's log"))?;
+        let (mut admitted, mut observed) = (Vec::with_capacity(batch.len()), None);
+        loop {
+            let rest = batch[admitted.len()..].iter().map(|it| it.0.proposal());
+            let admit = || {
+                let prepare = |it| copy.prepare(&mut state.index, it, observed.as_ref());
+                admitted.extend(rest.map_while(prepare));
+            };
+            // After a panic only the copy is half changed, and it is dropped.
+            catch_unwind(AssertUnwindSafe(|| blocking_if(is_long || observed.is_some(), admit)))
+                .map_err(|_| Missed::clean("the leader has hit a bug; see its log"))?;
+            if admitted.len() == batch.len() {
+                break;
+            }
+            let unknown = || Missed::clean("the leader has not read the actual state yet");
+            observed = Some(self.observe().await.ok_or_else(unknown)?);
+        }
         state.copy = Some(copy);
         Ok(admitted)
     }
@@ -135,7 +174,7 @@ impl Node {
     /// Admits proposals, appends their effects, and answers each when its effect is applied.
     pub(super) async fn append(&self, batch: Batch) -> Option<()> {
         let mut state = self.admission.state.lock().await;
-        let (entries, outcomes): (Vec<_>, Vec<_>) = match self.admit(&mut state, &batch) {
+        let (entries, outcomes): (Vec<_>, Vec<_>) = match self.admit(&mut state, &batch).await {
             Ok(admitted) => admitted.into_iter().unzip(),
             Err(missed) => {
                 reject(batch, &missed);

@@ -1,10 +1,13 @@
 //! What an operator does, and what must hold at the end.
 
 use kraken_engine::{
-    decide::staging::{Overview, RolloutState, unguarded_by},
+    decide::{
+        admission::{Observations, rehearse},
+        staging::{Overview, RolloutState},
+    },
     model::{
         batch::DRIVER,
-        command::{Command, Op, Target, Targets, Txn},
+        command::{Command, Op, Outcome, Refusal, Target, Targets, Txn},
         id::Name,
         inherit::PROFILE_KIND,
         manifest::NODE_KIND,
@@ -172,10 +175,20 @@ impl World {
         }
     }
 
+    /// Whether a guard refuses a write, or warns of it.
+    fn is_discouraged(&self, txn: Txn) -> bool {
+        let observed = Observations { seen: self.seen(), ..<_>::default() };
+        let facts = self.facts(&observed.seen);
+        match rehearse(&mut facts.store.clone(), &observed, Command::Txn(txn), facts.now).outcome {
+            Outcome::Applied { warnings, .. } => !warnings.is_empty(),
+            Outcome::Refused(refusal) => matches!(refusal, Refusal::Hazard(_)),
+        }
+    }
+
     fn prune(&mut self, edit: Edit) -> Result<(), String> {
         let ops = vec![self.edit(edit), Op::Delete { object: policy(), force: true }];
         let txn = Txn { ops, ..Txn::default() };
-        if unguarded_by(self.facts(&self.seen()), &txn).is_some() {
+        if self.is_discouraged(txn.clone()) {
             return Ok(());
         }
         self.apply(Command::Txn(txn))?;
@@ -186,7 +199,7 @@ impl World {
     /// A label has a typo for so long, unless that is refused.
     fn relabel(&mut self, node: &str, seconds: u64) -> Result<(), String> {
         let txn = |role| Txn { ops: vec![set_role(node, role)], ..Txn::default() };
-        if unguarded_by(self.facts(&self.seen()), &txn("typo")).is_some() {
+        if self.is_discouraged(txn("typo")) {
             return Ok(());
         }
         self.apply(Command::Txn(txn("typo")))?;

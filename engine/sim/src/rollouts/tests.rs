@@ -3,9 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kraken_engine::{
-    decide::staging::{Facts, Overview, RolloutState, is_pending, repeated_by},
+    decide::{
+        admission::{Observations, rehearse},
+        staging::{Facts, Overview, RolloutState, is_pending},
+    },
     model::{
-        command::{Command, Op, Target, Txn},
+        command::{Command, Op, Outcome, Refusal, Target, Txn},
         dsc::{Observed, Stamp},
         id::Name,
         inherit::CONFIRM,
@@ -667,11 +670,14 @@ fn an_urgent_write_that_repeats_a_staged_one_is_found() {
     let [staged, other] = ["/node/things/c/version", "/node/things/d/version"];
     world.write(vec![write(staged)]).and_then(|()| world.pass(5)).unwrap();
     let seen = world.machines.iter().map(|(uid, it)| (*uid, it.reported.clone())).collect();
-    let (store, now) = (&world.log.store, millis(world.now));
-    let facts = Facts { store, seen: &seen, checks: &world.checks, now, watched_since: millis(0) };
+    let observed = Observations { seen, ..<_>::default() };
     let found = [vec![staged], vec![staged, other], vec![other]].map(|paths| {
-        let txn = Txn { ops: paths.into_iter().map(write).collect(), ..Txn::default() };
-        repeated_by(facts, &txn).map(|it| it.has_changes)
+        let ops = [Op::Now].into_iter().chain(paths.into_iter().map(write)).collect();
+        let (mut copy, txn) = (world.log.store.clone(), Txn { ops, ..Txn::default() });
+        match rehearse(&mut copy, &observed, Command::Txn(txn), millis(world.now)).outcome {
+            Outcome::Applied { warnings, .. } => warnings.first().map(|_| true),
+            Outcome::Refused(refusal) => matches!(refusal, Refusal::Hazard(_)).then_some(false),
+        }
     });
     assert_eq!(found, [Some(false), Some(true), None]);
 }

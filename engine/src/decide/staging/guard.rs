@@ -7,10 +7,9 @@ use std::cell::LazyCell;
 use super::{Facts, Overview};
 use crate::{
     model::{
-        command::{Command, Op, Proposal, Target, Txn},
-        id::{Name, Revision, Term, Uid},
+        command::{Op, Target, Txn},
+        id::{Name, Revision, Uid},
         object::Object,
-        security::{By, Proof},
         state::State,
     },
     store::{
@@ -27,7 +26,7 @@ fn is_staging(store: &Store, policy: &Policy) -> bool {
 }
 
 /// Whether it is worth asking [`unguarded_by`] about a transaction.
-pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
+pub(in crate::decide) fn may_unguard(store: &Store, txn: &Txn) -> bool {
     let is_same = |old: &Object, new: &State| {
         ["/canary", "/selector", "/scope"].iter().all(|it| old.cfg.get(it) == new.get(it))
     };
@@ -54,11 +53,11 @@ pub fn may_unguard(store: &Store, txn: &Txn) -> bool {
 
 /// A policy whose waiting steps a write would release.
 #[derive(Debug, Clone)]
-pub struct Unguarded {
+pub(in crate::decide) struct Unguarded {
     /// Its name.
-    pub policy: Name,
+    pub(in crate::decide) policy: Name,
     /// Whether the write does nothing but delete or loosen policies.
-    pub is_meant: bool,
+    pub(in crate::decide) is_meant: bool,
 }
 
 /// A policy with `scope: all` whose new selector frees nodes that wait for a failure or a pause, or
@@ -97,39 +96,24 @@ fn overlaid(facts: Facts<'_>, after: &Store) -> Option<Name> {
         .map(|it| it.name.clone())
 }
 
-/// A copy of the store after a transaction, and what that changes.
-pub(in crate::decide) fn dry_run(facts: Facts<'_>, txn: &Txn) -> (Store, Vec<Change>) {
-    let next = Revision::new(facts.store.revision().get().saturating_add(1));
-    let (mut after, command) = (facts.store.clone(), Command::Txn(txn.clone()));
-    let by = Some(By::new("", Proof::Owner));
-    let proposal = Proposal { request: None, by, author: String::new(), at: facts.now, command };
-    let changes = after.admit(next, Term::default(), &proposal).changes;
-    (after, changes)
-}
-
-/// A staged write whose nodes still wait, although a write with `--now` repeats its values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Repetition {
-    /// The revision of the staged write.
-    pub revision: Revision,
-    /// Whether the write with `--now` changes anything else.
-    pub has_changes: bool,
-}
-
-/// Says so if a write with `--now` repeats a staged one. It skips only the stages of its changes.
-pub fn repeated_by(facts: Facts<'_>, txn: &Txn) -> Option<Repetition> {
+/// The staged write whose nodes still wait, if a transaction repeats one of its values.
+pub(in crate::decide) fn repeated_by(facts: Facts<'_>, txn: &Txn) -> Option<Revision> {
+    facts.store.repeated_writes(txn).next()?;
     let all = Overview::all(facts);
     let waits = |policy: Uid| {
         let name = facts.store.object(policy).map(|it| &it.key.name);
         all.iter().any(|it| Some(&it.policy) == name && it.waiting.len() + it.skipped.len() > 0)
     };
-    let (_, revision) = facts.store.repeated_writes(txn).find(|it| waits(it.0))?;
-    Some(Repetition { revision, has_changes: !dry_run(facts, txn).1.is_empty() })
+    facts.store.repeated_writes(txn).find(|it| waits(it.0)).map(|it| it.1)
 }
 
 /// Says so if a write would release waiting steps, by a label or by a change of their policy.
-pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
-    let (store, (after, changes)) = (facts.store, dry_run(facts, txn));
+pub(in crate::decide) fn unguarded_by(
+    facts: Facts<'_>,
+    after: &Store,
+    changes: &[Change],
+) -> Option<Unguarded> {
+    let store = facts.store;
     let is_unguarded = |policy: &&Policy| {
         let new = after.rules().policy(policy.uid).filter(|it| !it.limits.canary.is_empty());
         let is_freed = |uid: &Uid| {
@@ -154,7 +138,7 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
             && waiting.iter().any(is_freed)
             || leavers.any(|it| waiting.contains(&it.object().uid) || is_held(&it.object().uid))
     };
-    if let Some(policy) = deselecting(store, &after).or_else(|| overlaid(facts, &after)) {
+    if let Some(policy) = deselecting(store, after).or_else(|| overlaid(facts, after)) {
         return Some(Unguarded { policy, is_meant: false });
     }
     let policy = store.step_policies().find(is_unguarded)?;
@@ -167,6 +151,6 @@ pub fn unguarded_by(facts: Facts<'_>, txn: &Txn) -> Option<Unguarded> {
             .is_some_and(|it| it.limits.selector != policy.limits.selector);
     // `scope: all` holds only the changes that come after it.
     let is_tightened = after.staging_policies().any(|it| it.uid == policy.uid);
-    let is_meant = changes_only_policies(&changes) && !is_tightened && !is_doubtful;
+    let is_meant = changes_only_policies(changes) && !is_tightened && !is_doubtful;
     Some(Unguarded { policy: policy.name.clone(), is_meant })
 }

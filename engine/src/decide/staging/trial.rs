@@ -59,6 +59,13 @@ pub struct Facts<'a> {
     pub watched_since: Millis,
 }
 
+impl<'a> Facts<'a> {
+    /// What a member knows without the leader's checks.
+    pub fn of(store: &'a Store, seen: &'a BTreeMap<Uid, Arc<Dsc>>, now: Millis) -> Self {
+        Self { store, seen, checks: const { &BTreeMap::new() }, now, watched_since: Millis::ZERO }
+    }
+}
+
 /// How a node is right now.
 pub(super) enum Health {
     Converged(Steady),

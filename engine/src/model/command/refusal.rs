@@ -115,6 +115,15 @@ pub enum Refusal {
     /// No such role, binding, token, issuer or secret.
     #[error("there is no {0}")]
     NoSuchThing(String),
+    /// The write would end work, lose machines or pass the stages of a rollout.
+    #[error("nothing was written, because {0}")]
+    Hazard(String),
+    /// The write would replace the files of an image.
+    #[error("an image cannot be changed; `kraken image add` creates a new version")]
+    ImageChanged(ObjectRef),
+    /// Another request has used the same id.
+    #[error("the request id was used for a different request")]
+    RequestReused,
 }
 
 /// An object that a declaration does not fit.

@@ -25,10 +25,11 @@ use crate::{
     },
 };
 
-const HALT: &str = "/thermal/haltCelsius";
+/// The temperature at which a machine shuts itself down.
+pub const HALT_PATH: &str = "/thermal/haltCelsius";
 
 impl Store {
-    fn restricted_view(&self) -> Option<&View> {
+    pub(crate) fn restricted_view(&self) -> Option<&View> {
         self.view.as_deref().filter(|view| !view.is_admin())
     }
 
@@ -156,11 +157,12 @@ impl Store {
             self.judge_paths(view, before.as_ref(), &after)
                 .and_then(|()| self.judge_variables(view, before.as_ref(), &after))
                 .map_err(|what| forbidden(view, &what))?;
-            let halt = after.cfg.get(HALT).filter(|_| is_member && node.cfg.get(HALT).is_none());
-            if halt.is_some() && halt != before.as_ref().and_then(|it| it.cfg.get(HALT)) {
+            let halt =
+                after.cfg.get(HALT_PATH).filter(|_| is_member && node.cfg.get(HALT_PATH).is_none());
+            if halt.is_some() && halt != before.as_ref().and_then(|it| it.cfg.get(HALT_PATH)) {
                 return Err(forbidden(
                     view,
-                    &format!("write {HALT} of a member: only an admin may"),
+                    &format!("write {HALT_PATH} of a member: only an admin may"),
                 ));
             }
         }

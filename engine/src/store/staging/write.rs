@@ -2,7 +2,7 @@
 
 use crate::{
     model::{
-        command::{Command, Op, Proposal},
+        command::{Command, Op, Proposal, Txn},
         id::{Name, Revision, Uid},
         security::Operation,
     },
@@ -25,7 +25,7 @@ pub(in crate::store) struct Write<'a> {
 /// Whether a write was made with `--now`.
 pub(super) fn is_urgent(proposal: &Proposal) -> bool {
     matches!(&proposal.command, Command::Secure(it) if matches!(**it, Operation::SecretNow(..)))
-        || proposal.command.txn().is_some_and(|it| it.ops.first() == Some(&Op::Now))
+        || proposal.command.txn().is_some_and(Txn::is_urgent)
 }
 
 impl<'a> Write<'a> {

@@ -29,6 +29,7 @@ fn fleet() -> Fleet {
             revision: Revision::new(1),
             changed: Vec::new(),
             refused_intents: Vec::new(),
+            warnings: Vec::new(),
         };
         fleet.store.requests.keep(request(number), &outcome, Millis::ZERO);
     }

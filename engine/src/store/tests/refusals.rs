@@ -37,6 +37,8 @@ fn variant(refusal: &Refusal) -> &'static str {
         | Refusal::Security(_)
         | Refusal::Unfit(_)
         | Refusal::NoSuchThing(_) => "of security",
+        // The tests of the leader's admission come upon these.
+        Refusal::Hazard(_) | Refusal::ImageChanged(_) | Refusal::RequestReused => "of guards",
     }
 }
 

@@ -26,7 +26,7 @@ use warp::reply::Response;
 use super::invalid;
 use crate::{
     problem::{Noted, Problem},
-    request::{call::Call, facts::check_hazards},
+    request::call::Call,
     wire::reply,
 };
 
@@ -177,7 +177,10 @@ impl Request<'_> {
         let targets = clouds.iter().map(|it| Target::One(it.0.key.clone()));
         let ops = targets.map(|target| Op::Merge { target, set: set.clone(), unset: Vec::new() });
         let readdress = Txn { ops: ops.collect(), ..Txn::default() };
-        check_hazards(self.call, &readdress, false).await?;
+        // A write that is refused must not replace the credentials of a provider.
+        let (by, command) = (Some(self.call.caller.by.clone()), Command::Txn(readdress.clone()));
+        let trial = Proposal { request: None, by, author: String::new(), at: now, command };
+        Box::pin(self.call.try_out(&trial, false)).await?;
         for (provider, _) in clouds {
             let name =
                 Name::new(provider.cfg.text("/secret").unwrap_or_default()).map_err(invalid)?;

@@ -2,7 +2,7 @@
 //!
 //! The log knows a write as `KEY:FINGERPRINT`, hashes of the id and of what the request asks for.
 //! So a request can never get the answer of another one. An id that is remembered with another
-//! fingerprint is refused before the proposal; of two that race for an id, both may be applied.
+//! fingerprint is refused by admission.
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{model::command::RequestId, store::Store};
@@ -30,34 +30,16 @@ pub(super) fn with_body(fingerprint: u64, body: &[u8]) -> u64 {
 }
 
 impl Call {
-    /// The key of its id, and the same with its fingerprint.
-    fn keys(&self) -> Result<Option<(String, String)>, Problem> {
+    /// The id under which the log knows the present part of this request.
+    pub(super) fn request_id(&self) -> Result<Option<RequestId>, Problem> {
         let id = self.header(REQUEST_HEADER, REQUEST_BYTES_MAX)?;
         let Some((id, fingerprint)) = id.zip(self.fingerprint) else { return Ok(None) };
         // Nobody gets the answer that another was given.
         let by = &self.caller.by;
         let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
         let whose = if is_shared { "" } else { by.subject.as_str() };
-        let key = format!("{:032x}:", xxh3_128(format!("{id}\n{whose}").as_bytes()));
-        let whole = format!("{key}{fingerprint:016x}");
-        Ok(Some((key, whole)))
-    }
-
-    /// The id under which the log knows the present part of this request.
-    pub(super) fn request_id(&self) -> Result<Option<RequestId>, Problem> {
-        Ok(self.keys()?.map(|(_, whole)| RequestId(format!("{whole}{}", self.part).into())))
-    }
-
-    /// Refuses an id that another request has used.
-    pub(super) async fn check_request_id(&self) -> Result<(), Problem> {
-        let Some((key, whole)) = self.keys()? else { return Ok(()) };
-        // The leader has applied every write that was answered.
-        let leadership = *self.shared.api.quorum.leadership().borrow();
-        let is_current = leadership.is_me && leadership.is_ready;
-        let consistency = if is_current { Consistency::Stale } else { Consistency::Leader };
-        let is_taken =
-            |store: &Store| store.requests_with_prefix(&key).any(|id| !id.starts_with(&whole));
-        if self.read(consistency, is_taken).await? { Err(Problem::RequestIdReused) } else { Ok(()) }
+        let key = xxh3_128(format!("{id}\n{whose}").as_bytes());
+        Ok(Some(RequestId::keyed(key, fingerprint, self.part)))
     }
 
     /// What came of this request when it was made before, by its id: whoever lost the answer asks

@@ -1,26 +1,18 @@
 //! Images of machines: which there are and who has them, and their files, which clients bring and
 //! members fetch from each other, piece by piece.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kraken_actors::quorum::{Consistency, Member};
-use kraken_engine::{
-    model::{
-        command::{Condition, Op, Precondition, Target, Txn},
-        object::{Object, ObjectRef},
-        state::State,
-    },
-    store::Store,
-};
+use kraken_actors::quorum::Member;
+use kraken_engine::store::Store;
 use kraken_provision::image::{
     blobs::Refused,
     object::{IMAGE_KIND, Image},
 };
 use kraken_types::{
     blob::{Blob, Digest},
-    problem::Fault,
     view::{
         List,
         machines::{BlobsView, HeldView, ImageView},
@@ -131,67 +123,4 @@ async fn add(name: String, mut call: Call, body: Bytes) -> Result<Response, Prob
         )),
     })?;
     json(&HeldView { held })
-}
-
-/// Refuses a write that would change an image: what a node names must stay what it was. One that is
-/// to be created must still be absent when it is.
-pub(super) async fn guard(call: &Call, txn: &mut Txn) -> Result<(), Problem> {
-    let is_of_images = |op: &Op| match op {
-        Op::Put { object, .. } | Op::Merge { target: Target::One(object), .. } => {
-            object.kind.as_str() == IMAGE_KIND
-        }
-        Op::Merge { target: Target::Matching { kind, .. }, .. } => kind.as_str() == IMAGE_KIND,
-        _ => false,
-    };
-    let ops: Vec<&Op> = txn.ops.iter().filter(|op| is_of_images(op)).collect();
-    if ops.is_empty() {
-        return Ok(());
-    }
-    let look = |store: &Store| {
-        let changed = ops.iter().find_map(|op| changed_by(op, store));
-        let absent = ops.iter().filter_map(|op| match op {
-            Op::Put { object, .. } if store.find(object).is_none() => Some(object.clone()),
-            _ => None,
-        });
-        changed.map_or_else(|| Ok(absent.collect::<Vec<_>>()), Err)
-    };
-    let created = call.read(Consistency::Linearizable, look).await?.map_err(|image| {
-        let why = "an image cannot be changed; `kraken image add` creates a new version";
-        Problem::Invalid(vec![Fault { object: Some(image.to_string()), ..Fault::new(why) }])
-    })?;
-    let absent = |object| Precondition { object, is: Condition::Absent };
-    txn.preconditions.extend(created.into_iter().map(absent));
-    Ok(())
-}
-
-/// An image that an operation would make another one.
-fn changed_by(op: &Op, store: &Store) -> Option<ObjectRef> {
-    let differs = |object: &Object, cfg: &State| {
-        let image = Image::of(&object.cfg);
-        image.is_some() && image != Image::of(cfg)
-    };
-    let changed = match op {
-        Op::Put { object, cfg, .. } => store.find(object).filter(|found| differs(found, cfg)),
-        Op::Merge { target, set, unset } => {
-            let merged = |object: &&Arc<Object>| {
-                let mut cfg = object.cfg.clone();
-                for path in unset {
-                    cfg.unset(path);
-                }
-                for (path, value) in set.iter() {
-                    // What cannot be set is refused by the store.
-                    drop(cfg.set(path.clone(), value.clone()));
-                }
-                differs(object, &cfg)
-            };
-            match target {
-                Target::One(object) => store.find(object).filter(merged),
-                Target::Matching { kind, selector } => {
-                    store.matching(kind.as_str(), selector).find(merged)
-                }
-            }
-        }
-        _ => None,
-    };
-    changed.map(|object| object.key.clone())
 }

@@ -11,6 +11,7 @@ use kraken_actors::{
     state::{StateHandle, Stopped},
 };
 use kraken_engine::{
+    decide::staging::Facts,
     decide::staging::RolloutState,
     explain,
     fleet::Fleet,
@@ -175,7 +176,7 @@ impl Counts {
 
     /// Adds the rollouts. A node that has converged on its previous state is waiting.
     fn with_rollouts(mut self, store: &Store, seen: &BTreeMap<Uid, Arc<Dsc>>, now: Millis) -> Self {
-        self.rollouts = super::rollouts::overviews(crate::request::facts::facts(store, seen, now))
+        self.rollouts = super::rollouts::overviews(Facts::of(store, seen, now))
             .map(|it| {
                 let [a, b, c, d] =
                     [&it.updated, &it.in_flight, &it.waiting, &it.skipped].map(BTreeSet::len);

@@ -6,9 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
-    decide::staging::{
-        Facts, Overview, Repetition, Survey, may_unguard, repeated_by, unguarded_by,
-    },
+    decide::staging::{Facts, Overview, Survey},
     model::{
         command::{Command, Op, Targets, Txn},
         id::{Name, Revision, Uid},
@@ -89,47 +87,6 @@ fn view(store: &Store, overview: Overview) -> RolloutView {
         failed: overview.failed.into_iter().map(|(node, why)| (node.to_string(), why)).collect(),
         reason: overview.reason,
     }
-}
-
-/// Refuses a write that would release the changes which a policy holds back. One that only
-/// deletes or loosens policies gets a warning instead.
-pub(super) async fn guard(call: &Call, txn: &Txn) -> Result<Option<String>, Problem> {
-    if !call.read(Consistency::Stale, |store| may_unguard(store, txn)).await? {
-        return Ok(None);
-    }
-    let txn = txn.clone();
-    let Some(found) = with_facts(call, move |facts| unguarded_by(facts, &txn)).await? else {
-        return Ok(None);
-    };
-    let steps = format!("the changes that policy {} holds back", found.policy);
-    if found.is_meant {
-        return Ok(Some(format!("this write releases {steps}")));
-    }
-    let text = format!(
-        "nothing was written, because it would release {steps}; finish or undo that rollout first, \
-         delete the policy in a write of its own, or add --now"
-    );
-    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
-}
-
-/// Refuses a write with `--now` that only repeats a staged one, and so would not speed it up. One
-/// that also changes something gets a warning instead.
-pub(super) async fn guard_urgent(call: &Call, txn: &Txn) -> Result<Option<String>, Problem> {
-    if call.read(Consistency::Stale, |it| it.repeated_writes(txn).next().is_none()).await? {
-        return Ok(None);
-    }
-    let txn = txn.clone();
-    let found = with_facts(call, move |facts| repeated_by(facts, &txn)).await?;
-    let Some(Repetition { revision, has_changes }) = found else { return Ok(None) };
-    let text = format!(
-        "revision {revision} has already written some of these values, and keeps its stages; to \
-         skip them, run `kraken rollout undo --revision {revision}`, and then this write again"
-    );
-    if has_changes {
-        return Ok(Some(text));
-    }
-    let text = format!("nothing was written, because {text}");
-    Err(Problem::InUse { text, faults: Vec::new(), more: 0 })
 }
 
 async fn policy(call: &Call) -> Result<Arc<Object>, Problem> {

@@ -20,11 +20,7 @@ use warp::{http::StatusCode, reply::Response};
 pub(super) use self::basis::{Assumption, Basis};
 use crate::{
     problem::Problem,
-    request::{
-        access::halt,
-        call::{Call, Done, IfMatch},
-        facts::{check_hazards, pin_adopting_groups},
-    },
+    request::call::{Call, Done, IfMatch},
     v1::{dry_run, warnings},
     wire::reply::{json, with_revision, with_status, with_tag},
 };
@@ -162,16 +158,7 @@ impl WriteOptions {
             }
         };
         txn.preconditions.extend(assumed.iter().cloned());
-        halt::check(call, &txn).await?;
         super::rollouts::await_verdicts_for(call, &txn).await?;
-        pin_adopting_groups(call, &mut txn).await?;
-        check_hazards(call, &txn, self.now).await?;
-        super::images::guard(call, &mut txn).await?;
-        self.warnings.extend(if self.now {
-            Box::pin(super::rollouts::guard_urgent(call, &txn)).await?
-        } else {
-            Box::pin(super::rollouts::guard(call, &txn)).await?
-        });
         if self.dry {
             return self.plan(call, Declarations::default(), txn).await;
         }

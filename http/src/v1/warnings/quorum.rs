@@ -10,10 +10,11 @@ use kraken_engine::{
         path::Path,
         value::Value,
     },
+    store::HALT_PATH,
 };
 
 use super::{Edit, Report, Write};
-use crate::request::{access::halt::HALT_PATH, call::Call};
+use crate::request::call::Call;
 
 /// Whether a running machine goes down when a path gets this new value.
 fn stops_machine((path, value): &(&Path, &Value)) -> bool {

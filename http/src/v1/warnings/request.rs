@@ -50,7 +50,8 @@ pub(crate) async fn propose(call: &Call, command: Command) -> Result<(Done, Vec<
         {
             warnings = current;
         }
-        return Ok((call.propose(command).await?, warnings));
+        let (done, guarded) = call.propose_warned(command).await?;
+        return Ok((done, [guarded, warnings].concat()));
     }
     // Boxed, or the future of every write would have room for copies of the store.
     Box::pin(propose_and_compare(call, command, scope)).await
@@ -72,7 +73,7 @@ async fn propose_and_compare(
         Command::Txn(txn) if txn.ops.len() > 1 => offload(move || PackedTxn::pack(txn)).await?,
         command => command,
     };
-    let done = call.propose(command).await?;
+    let (done, guarded) = call.propose_warned(command).await?;
     let after = match read(Consistency::Stale).await {
         Some(store) if store.revision() >= done.revision => Some(store),
         _ => read(Consistency::Linearizable).await,
@@ -90,7 +91,8 @@ async fn propose_and_compare(
     let warnings = offload(collect).await;
     let unchecked = "the write succeeded, but this member could not check it for warnings; see \
                      `kraken history` and `kraken why`";
-    Ok((done, warnings.ok().flatten().unwrap_or_else(|| vec![unchecked.to_owned()])))
+    let warnings = warnings.ok().flatten().unwrap_or_else(|| vec![unchecked.to_owned()]);
+    Ok((done, [guarded, warnings].concat()))
 }
 
 /// The warnings of a put or merge of one plain object; `None` for every other command.

@@ -3,11 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use kraken_engine::model::{
-    command::{Op, Refusal, Target, Targets, Txn},
+    command::{Op, Refusal, RequestId, Target, Targets, Txn},
     id::Name,
     manifest::{Extension, Manifest, PathSpec, Type},
     object::ObjectRef,
     quorum::Consistency,
+    security::{By, Proof},
     state::State as Cfg,
 };
 use tempfile::TempDir;
@@ -137,4 +138,51 @@ async fn no_write_or_read_comes_before_the_cluster_has_its_id() {
     let (founded, seen) = tokio::join!(member.init(), futures_util::future::join_all(early));
     founded.unwrap();
     assert!(!seen.contains(&ClusterId::default()));
+}
+
+/// Proposes both in one batch, and returns the outcome of the second.
+async fn race(member: &Handle, first: Proposal, second: Proposal) -> Outcome {
+    let (first, second) = tokio::join!(member.propose(first), member.propose(second));
+    assert!(matches!(first, Ok(Outcome::Applied { .. })), "{first:?}");
+    second.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn guards_judge_a_write_by_the_uncommitted_ones_before_it() {
+    let folder = TempDir::new().unwrap();
+    let member = quorum(&folder, 1).await.remove(0);
+    member.observe_with(std::sync::Arc::new(|| Box::pin(async { Some(<_>::default()) })));
+    let files = ["/kernel/sha256", "/initrd/sha256"];
+    let add = |all: Extension, path| all.path(PathSpec::input(path, Type::Text));
+    let images = files.into_iter().fold(Extension::new("images").kind("image"), add);
+    let manifests = vec![Manifest::new("images").extension(images)];
+    member.propose(proposal(Command::Declare { manifests })).await.unwrap();
+    let object = ObjectRef::of_fleet("image", Name::new("a").unwrap());
+    let write = |digest: &str| {
+        let mut cfg = Cfg::new();
+        for file in files {
+            cfg.put(file, Some(digest.into()));
+        }
+        let ops = vec![Op::Put { object: object.clone(), labels: None, owner: None, cfg }];
+        let by = Some(By::new("ann", Proof::Owner));
+        Proposal { by, ..proposal(Command::Txn(Txn { ops, ..Txn::default() })) }
+    };
+    let second = race(&member, write("1"), write("2")).await;
+    assert_eq!(second, Outcome::Refused(Refusal::ImageChanged(object.clone())));
+    assert_eq!(store_of(&member).await.find(&object).unwrap().cfg.text(files[0]), Some("1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_requests_with_one_id_only_the_first_is_applied() {
+    let folder = TempDir::new().unwrap();
+    let member = quorum(&folder, 1).await.remove(0);
+    let write = |name, fingerprint, part| Proposal {
+        request: Some(RequestId::keyed(7, fingerprint, part)),
+        ..put(name, "/note")
+    };
+    let second = race(&member, write("n1", 1, ""), write("n2", 2, "")).await;
+    assert_eq!(second, Outcome::Refused(Refusal::RequestReused));
+    let next_part = race(&member, write("n1", 1, ""), write("n3", 1, " objects")).await;
+    assert!(matches!(next_part, Outcome::Applied { .. }), "{next_part:?}");
+    assert_eq!(store_of(&member).await.find(&node("n2")), None);
 }

@@ -151,9 +151,13 @@ impl Yard {
         txn: Txn,
         told: impl FnMut(usize, usize) -> ControlFlow<()>,
     ) -> Result<ChangePlan, Unplanned> {
-        let (store, dsc) = (&self.store, self.fleet.all_dsc());
+        let observed =
+            crate::decide::admission::Observations { seen: self.fleet.all_dsc(), ..<_>::default() };
         let at = Millis::new(self.now);
-        plan_change(Proposed { store, dsc, declared: <_>::default(), txn, at }, told)
+        plan_change(
+            Proposed { store: &self.store, observed, declared: <_>::default(), txn, at },
+            told,
+        )
     }
 
     /// Sets the clock by which people go.
