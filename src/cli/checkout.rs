@@ -1,14 +1,14 @@
 //! The git commit from which manifests are applied, as it is recorded in the note of a write.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     env, fmt, fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     time::{Duration, UNIX_EPOCH},
 };
 
-use kraken_client::{ApplyQuery, Client, Error, TargetsQuery};
+use kraken_client::{Client, Error};
 use kraken_identity::fingerprint;
 use kraken_manifest::folder::Bundle;
 use kraken_types::view::RevisionItem;
@@ -159,32 +159,6 @@ fn marks(write: &RevisionItem) -> &str {
     write.note.iter().find_map(|it| it.split(": ").next()).unwrap_or_default()
 }
 
-/// The first path or label that manifests would set back to its value at a revision. If they cannot
-/// be planned, the write says what is wrong.
-async fn first_reverted(
-    since: u64,
-    manifests: &str,
-    how: &ApplyQuery,
-    client: &Client,
-) -> Option<String> {
-    let diff = client.diff(since, None, &TargetsQuery::All).await.ok()?;
-    let later: BTreeMap<_, _> =
-        diff.objects.iter().map(|it| (&it.object, &it.alteration)).collect();
-    (!later.is_empty()).then_some(())?;
-    let plan = client.plan_set(manifests, how).await.ok()?.whole().await.ok()?;
-    plan.objects.iter().find_map(|planned| {
-        let later = later.get(&planned.object)?;
-        let before: BTreeMap<_, _> = later.cfg.iter().map(|it| (&it.path, &it.from)).collect();
-        let path = planned.cfg.iter().find(|it| before.get(&it.path) == Some(&&it.to));
-        let label = planned.labels.iter().find(|it| {
-            later.labels.iter().any(|change| change.label == it.label && change.from == it.to)
-        });
-        let what =
-            path.map(|it| it.path.clone()).or(label.map(|it| format!("label {}", it.label)))?;
-        Some(format!("{} of {}", printable(&what), printable(&planned.object)))
-    })
-}
-
 impl Checkout {
     /// That of the first file or folder that git tracks, if there is one and git is installed.
     pub(super) fn of(named: &[PathBuf], console: &Console) -> Option<Self> {
@@ -251,79 +225,50 @@ impl Checkout {
     }
 
     /// Warns if the checkout is stale, for a plan.
-    pub(super) async fn warn_if_stale(
-        &self,
-        manifests: &str,
-        how: &ApplyQuery,
-        client: &Client,
-        console: &Console,
-    ) {
-        if let Ok(Some(why)) = self.staleness(manifests, how, client).await {
+    pub(super) async fn warn_if_stale(&self, client: &Client, console: &Console) {
+        if let Some(why) = self.applies(client).await.ok().and_then(|it| self.lacks_commit(&it)) {
             console.warning_printer()(&format!("{why}, so run `git pull` first"));
         }
     }
 
     /// Refuses a stale checkout.
-    pub(super) async fn require_current(
-        &self,
-        manifests: &str,
-        how: &ApplyQuery,
-        client: &Client,
-    ) -> Result<(), Failure> {
-        let Some(why) = self.staleness(manifests, how, client).await? else { return Ok(()) };
+    pub(super) async fn require_current(&self, client: &Client) -> Result<(), Failure> {
+        let Some(why) = self.lacks_commit(&self.applies(client).await?) else { return Ok(()) };
         Err(Failure::new(Exit::Refused, why).hint(
             "nothing was changed; run `git pull` first, or add --allow-stale to apply it as it is",
         ))
     }
 
-    /// Why the checkout is stale, if it is.
-    async fn staleness(
-        &self,
-        manifests: &str,
-        how: &ApplyQuery,
-        client: &Client,
-    ) -> Result<Option<String>, Error> {
-        let writes = client.revisions(WRITES_SEARCHED).await?;
-        let commits =
-            writes.items.iter().filter_map(|it| Some((it, Commit::read(it.note.as_ref()?)?)));
-        let own = commits.filter(|it| it.1.repository.eq_ignore_ascii_case(&self.head.repository));
-        let own: Vec<_> = own.collect();
-        if let Some(why) = self.lacks_commit(&own) {
-            return Ok(Some(why));
+    /// Records the commit of an apply that has changed nothing, unless the history ends with it.
+    /// Such a commit may hold what was set by hand, which older checkouts must not undo.
+    pub(super) async fn record(&self, typed: Option<&str>, client: &Client) -> Result<(), Error> {
+        let is_head = |(write, commit): &(RevisionItem, Commit)| {
+            commit.id == self.head.id && !marks(write).contains(MODIFIED)
+        };
+        if !self.is_modified && !self.applies(client).await?.first().is_some_and(is_head) {
+            client.txn(&serde_json::json!({ "note": self.note(typed) })).await?;
         }
-        // An apply that changes nothing is not in the history. So a later commit may hold what was
-        // set by hand, or applied before it was committed.
-        let Some(since) = self.last_known_revision(&own) else { return Ok(None) };
-        Ok(first_reverted(since, manifests, how, client).await.map(|it| {
-            format!(
-                "{it} was changed since commit {} was applied, and applying that commit again \
-                 would undo the change",
-                self.head.id
-            )
-        }))
+        Ok(())
     }
 
-    /// If HEAD is the commit that was applied last: the revision after which writes may be news to
-    /// this checkout.
-    fn last_known_revision(&self, applies: &[(&RevisionItem, Commit)]) -> Option<u64> {
-        let mut known = None;
-        for (write, _) in applies.iter().take_while(|it| it.1.id == self.head.id) {
-            if !marks(write).contains(MODIFIED) || marks(write).contains(&self.own_changes()) {
-                return Some(write.revision);
-            }
-            known = Some(write.revision.saturating_sub(1));
-        }
-        known
+    /// The writes that came from this repository, the latest first.
+    async fn applies(&self, client: &Client) -> Result<Vec<(RevisionItem, Commit)>, Error> {
+        let writes = client.revisions(WRITES_SEARCHED).await?.items.into_iter();
+        let commits = writes.filter_map(|it| {
+            let commit = Commit::read(it.note.as_ref()?)?;
+            commit.repository.eq_ignore_ascii_case(&self.head.repository).then_some((it, commit))
+        });
+        Ok(commits.collect())
     }
 
     /// Says so if the checkout lacks the commit from which a folder of its repository was last
     /// applied, or one from which a file was applied since.
-    fn lacks_commit(&self, applies: &[(&RevisionItem, Commit)]) -> Option<String> {
+    fn lacks_commit(&self, applies: &[(RevisionItem, Commit)]) -> Option<String> {
         let mut seen = BTreeSet::new();
         for (write, applied) in applies {
             let marks = marks(write);
             if seen.insert(applied.id.clone())
-                && let Some(lacking) = self.lacks(applied, marks.contains(MODIFIED))
+                && let Some(lacking) = self.lacks(applied, marks)
             {
                 return Some(format!(
                     "this checkout does not contain {lacking}, which {} applied in revision {}; \
@@ -340,8 +285,9 @@ impl Checkout {
     }
 
     /// What the checkout lacks of an applied commit, in words.
-    fn lacks(&self, applied: &Commit, was_modified: bool) -> Option<String> {
-        if was_modified && !self.is_modified && applied.id == self.head.id {
+    fn lacks(&self, applied: &Commit, marks: &str) -> Option<String> {
+        let are_own = self.is_modified && marks.contains(&self.own_changes());
+        if marks.contains(MODIFIED) && !are_own && applied.id == self.head.id {
             return Some(format!("the uncommitted changes to commit {}", applied.id));
         }
         let is_contained = self.contains(&applied.id).unwrap_or(applied.time <= self.head.time);

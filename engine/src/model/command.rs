@@ -223,6 +223,11 @@ pub struct Txn {
 }
 
 impl Txn {
+    /// Whether it has nothing but a note. The history records that as a write without changes.
+    pub fn is_note(&self) -> bool {
+        self.note.is_some() && self.ops.is_empty() && self.preconditions.is_empty()
+    }
+
     /// Whether it skips the stages of rollouts.
     pub fn is_urgent(&self) -> bool {
         self.ops.first() == Some(&Op::Now)

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     model::{
-        command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
+        command::{Command, Intent, Outcome, Proposal, Refusal, RequestId, Txn},
         id::{ClusterId, Epoch, Revision, Term, Uid},
         manifest::Manifest,
         object::Object,
@@ -110,7 +110,8 @@ patch_fields!(Security = Security::default(), {
 patch_shared!(Security);
 
 impl Author {
-    fn of(proposal: &Proposal, applied: &Applied) -> Option<Self> {
+    fn of(proposal: &Proposal, applied: &Applied, has_revision: bool) -> Option<Self> {
+        let is_note = has_revision && proposal.command.txn().is_some_and(Txn::is_note);
         let is_silent = matches!(applied.outcome, Outcome::Refused(_))
             || matches!(
                 proposal.command,
@@ -123,7 +124,7 @@ impl Author {
         (!is_silent || !applied.changes.is_empty()).then(|| Self {
             name: proposal.author.clone(),
             by: proposal.by.as_ref().map(|by| by.subject.clone()),
-            note: proposal.command.note(),
+            note: proposal.command.note().filter(|_| is_note || !applied.changes.is_empty()),
             undone: Undone::of(&proposal.command),
         })
     }
@@ -161,7 +162,7 @@ impl Effect {
         if proposal.request.as_ref().is_none_or(|it| !after.requests.contains(it))
             && applied.outcome != Outcome::Refused(Refusal::RequestReused)
         {
-            effect.author = Author::of(proposal, applied);
+            effect.author = Author::of(proposal, applied, after.revision == index);
             effect.answer = proposal.request.clone().map(|it| (it, applied.outcome.with(&[])));
         }
         effect

@@ -84,11 +84,12 @@ impl Args {
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
         how.note.clone_from(&self.note);
-        if let Some(checkout) = Checkout::of(&self.file, console) {
+        let checkout = Checkout::of(&self.file, console);
+        if let Some(checkout) = &checkout {
             if self.plan {
-                checkout.warn_if_stale(text, &how, client, console).await;
+                checkout.warn_if_stale(client, console).await;
             } else if !self.allow_stale {
-                checkout.require_current(text, &how, client).await?;
+                checkout.require_current(client).await?;
             }
             how.note = Some(checkout.note(self.note.as_deref()));
         } else if !self.plan && !self.allow_stale {
@@ -99,9 +100,27 @@ impl Args {
             return plan::show(plans, Output::default(), "kraken apply -f FILE", console, named)
                 .await;
         }
-        if self.parts {
-            return Self::in_parts(&manifests, how.note, client, console).await;
+        let changed = if self.parts {
+            Self::in_parts(&manifests, how.note, client, console).await?
+        } else {
+            self.at_once(&manifests, how, client, console).await?
+        };
+        if let Some(checkout) = checkout.filter(|_| changed == 0) {
+            // There are no stages to skip.
+            checkout.record(self.note.as_deref(), &client.urgent(false)).await?;
         }
+        Ok(())
+    }
+
+    /// Returns how many objects have changed.
+    async fn at_once(
+        &self,
+        manifests: &Manifests,
+        mut how: ApplyQuery,
+        client: &Client,
+        console: &Console,
+    ) -> Result<usize, Failure> {
+        let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         if how.prune {
             let plan =
                 client.plan_set(text, &how).await.map_err(named)?.whole().await.map_err(named)?;
@@ -116,7 +135,7 @@ impl Args {
         let versions = manifests.versions(client).await;
         let written = client.apply_set(text, &how).await.map_err(named)?;
         versions.iter().try_for_each(|line| console.print(line))?;
-        console.print(told(&written))
+        console.print(told(&written)).map(|()| written.changed)
     }
 
     async fn in_parts(
@@ -124,11 +143,12 @@ impl Args {
         note: Option<String>,
         client: &Client,
         console: &Console,
-    ) -> Result<(), Failure> {
+    ) -> Result<usize, Failure> {
         let parts = state_file::parts(&manifests.bundle.text);
         let parts = parts.map_err(|why| manifests.within(Failure::usage(why)))?;
         manifests.upload(client, console).await?;
         let (of, how) = (parts.len(), WriteQuery { note, ..WriteQuery::default() });
+        let mut changed = 0;
         for (number, part) in (1..).zip(parts) {
             let named = |error: Error| {
                 let failure = manifests.within(error.into());
@@ -136,8 +156,9 @@ impl Args {
             };
             let written = client.apply(part, &how).await.map_err(named)?;
             console.print(told(&written))?;
+            changed += written.changed;
         }
-        Ok(())
+        Ok(changed)
     }
 }
 

@@ -75,9 +75,7 @@ impl Args {
         checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);
         if let Some(checkout) = Checkout::of(&self.file, console) {
-            checkout
-                .warn_if_stale(&manifests.bundle.text, &self.set.query(), client, console)
-                .await;
+            checkout.warn_if_stale(client, console).await;
         }
         let named = |error| manifests.failure(error);
         let plans =

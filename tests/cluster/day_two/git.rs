@@ -56,15 +56,22 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     // Changes of its own do not let a checkout undo those of another, but it may undo its own.
     shell.run("kraken apply -f old-shallow --allow-stale; kraken apply -f old").await?;
     shell.run("echo '{kind: profile, name: r}' > old-shallow/r.yaml").await?;
-    shell.fails("kraken apply -f old-shallow", "vars/v of profile/p was changed since").await?;
+    shell.fails("kraken apply -f old-shallow", "not contain the uncommitted changes").await?;
     shell.run("sed -i s/5/6/ old/p.yaml; kraken apply -f old").await?;
     shell.run("sed -i s/6/5/ old/p.yaml; kraken apply -f old").await?;
-    // The history does not have a commit that only records an urgent fix.
+    // A commit that only records an urgent fix changes nothing, and is recorded once.
     shell.run("kraken apply -f new; kraken label m1 a=b; kraken apply -f new").await?;
     shell.run("kraken set profile/p node/vars/v=3").await?;
+    shell.says("kraken apply -f site --now", "nothing to change").await?;
+    let (before, fix) = (shell.run(last).await?, shell.run("git -C site rev-parse HEAD").await?);
+    assert!(before.contains(&fix[..12]), "{before}");
     shell.says("kraken apply -f site", "nothing to change").await?;
-    shell.says("kraken plan -f new", "would undo the change").await?;
-    shell.fails("kraken apply -f new", "vars/v of profile/p was changed since").await?;
+    assert_eq!(shell.run(last).await?, before);
+    shell.says("kraken plan -f new", "run `git pull` first").await?;
+    shell.fails("kraken apply -f new", "run `git pull` first").await?;
+    let commit =
+        "git -C new -c user.name=a -c user.email=a@example.org commit --allow-empty -qm own";
+    shell.fails(&format!("{commit}; kraken apply -f new"), "run `git pull` first").await?;
     shell.says("kraken apply -f new --allow-stale", "changed").await?;
     // Files of one commit may take turns.
     shell.run("sed s/2/7/ new/p.yaml > new/v7.yaml; git -C new add .").await?;
