@@ -162,19 +162,18 @@ fn restored(fleet: &Fleet, object: &Object) -> Option<Epoch> {
 
 /// The values of [`resource::DISPLACED`], [`resource::REVISION`] and [`resource::REFRESHABLE`].
 fn about_resources(schema: &Schema, node: &Object) -> Vec<(Path, Value)> {
-    let displaced = resource::fixed::TYPES.iter().filter(|it| {
-        let is_declared =
-            || schema.rules().any(|rule| resource::type_name(rule.pattern.as_str()) == it.name);
-        !it.explicit_state && !schema.is_built_in(&it.name) && is_declared()
+    let displaced = resource::SYSTEM_TYPES.into_iter().filter(|name| {
+        !schema.is_built_in(name)
+            && schema.rules().any(|rule| resource::type_name(rule.pattern.as_str()) == *name)
     });
-    let displaced: Value = displaced.map(|it| it.name.as_str().into()).collect();
-    let declared = || schema.resource_types().filter(|it| it.is_declared());
-    let refreshable =
-        || declared().filter(|it| it.refresh).map(|it| it.name.as_str().into()).collect();
+    let displaced: Value = displaced.map(Value::from).collect();
+    let refreshable = || {
+        schema.resource_types().filter(|it| it.refresh).map(|it| it.name.as_str().into()).collect()
+    };
     let values = [
         (resource::DISPLACED, Some(displaced).filter(|it| it.texts().next().is_some())),
         (resource::REVISION, Some(Value::count(node.revision.get()))),
-        (resource::REFRESHABLE, declared().next().map(|_| refreshable())),
+        (resource::REFRESHABLE, schema.resource_types().next().map(|_| refreshable())),
     ];
     let is_needed =
         schema.resource_types().next().is_some() || resource::exists(&node.cfg, "/files/");

@@ -12,6 +12,7 @@ pub mod data;
 pub(crate) mod deferral;
 pub(crate) mod dense;
 pub mod dsc;
+pub(crate) mod earlier;
 pub mod elf;
 pub mod event;
 pub mod expression;

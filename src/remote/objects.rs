@@ -9,7 +9,12 @@ use std::{
 
 use kraken_client::{Client, Error, ListQuery, encode};
 use kraken_engine::model::{
-    id::Name, manifest::NODE_KIND, nearest::nearest, nodeset, resource::fixed, selector::Selector,
+    id::Name,
+    manifest::NODE_KIND,
+    nearest::nearest,
+    nodeset,
+    resource::{BASIC_TYPES, SYSTEM_TYPES},
+    selector::Selector,
 };
 use kraken_types::view::{List, ObjectView};
 
@@ -280,7 +285,7 @@ fn resource_advice(kind: &str) -> Option<String> {
         return Some("get lists one kind at a time; begin with `kraken get nodes`".to_owned());
     }
     let mut names = [kind.to_owned(), format!("{kind}s")].into_iter();
-    let name = names.find(|it| fixed::type_of(&format!("/{it}/")).is_some())?;
+    let name = names.find(|it| BASIC_TYPES.iter().chain(&SYSTEM_TYPES).any(|name| name == it))?;
     Some(format!("{name} belong to nodes; show those of one with `kraken describe NODE`"))
 }
 

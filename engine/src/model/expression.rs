@@ -126,7 +126,6 @@ pub fn is_expression(schema: &Schema, path: &Path, value: &Value) -> bool {
     let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
     found.is_some_and(|(of, (_, key))| {
         value.texts().chain(value.as_str()).any(has_markup)
-            && of.is_declared()
             && !LITERAL_KEYS.contains(&key)
             && !resource::is_derived(key)
             && !of.is_template(key)
@@ -157,7 +156,7 @@ pub(crate) fn ansible_marks(schema: &Schema, cfg: &State) -> State {
     let mut marks = State::new();
     for (path, value) in cfg.iter() {
         let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
-        let Some((of, (prefix, key))) = found.filter(|it| it.0.is_declared()) else { continue };
+        let Some((of, (prefix, key))) = found else { continue };
         let dialect = [prefix, DIALECT].concat();
         let is_affected = is_dynamic(key, value) || of.is_template(key) || key == "after";
         if is_affected && cfg.get(&dialect).is_none() {

@@ -4,16 +4,15 @@
 //! mutation and path.
 
 mod builder;
-mod stored;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::model::value::Value;
+use crate::model::{earlier, resource::ResourceType, value::Value};
 
-/// The sentence that ends the description of a path whose field `code` is set.
-pub const CODE: &str = "Writing it needs the verb run.";
+/// What the manual says of a path whose field `code` is set.
+pub(crate) const NEEDS_RUN: &str = "Writing it needs the verb run.";
 /// The kind of the machines that run agents.
 pub const NODE_KIND: &str = "node";
 /// The default timeout of an attempt, in milliseconds.
@@ -23,7 +22,7 @@ pub const COST_MS_DEFAULT: u64 = 1_000;
 
 /// The paths, kinds and mutations that a module declares.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(remote = "Self", rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
     /// The module's name, unique in the fleet.
     pub module: String,
@@ -52,6 +51,18 @@ pub struct Manifest {
     /// Combinations of values that the engine must prove reachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub goals: Vec<GoalSpec>,
+}
+
+impl Serialize for Manifest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Manifest {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::deserialize(deserializer).map(earlier::convert_manifest)
+    }
 }
 
 /// A goal with a name: values that are to be reached together, from wherever the mutations of
@@ -97,6 +108,9 @@ pub struct Extension {
     pub kind: String,
     /// The paths.
     pub paths: Vec<PathSpec>,
+    /// The resource type that the paths of its module form.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resource: Option<Box<ResourceType>>,
 }
 
 fn node_kind() -> String {
@@ -104,8 +118,8 @@ fn node_kind() -> String {
 }
 
 /// One path, or one pattern of paths, of a kind.
-#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PathSpec {
     /// The pattern.
     pub path: String,
@@ -115,7 +129,7 @@ pub struct PathSpec {
     /// The unit of its numbers, for people.
     #[serde(default)]
     pub unit: Option<String>,
-    /// A one-sentence description, and perhaps a remedy: see [`PathSpec::remedy`].
+    /// A one-sentence description.
     #[serde(default)]
     pub doc: String,
     /// Who sets it in Cfg.
@@ -143,8 +157,11 @@ pub struct PathSpec {
     pub flaps_max: Option<u32>,
     /// Whether the path decides which code runs, or as which user. Writing it needs the permission
     /// `run`.
-    #[serde(default, skip_serializing)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub code: bool,
+    /// The advice that users get if no module can change the path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
 }
 
 /// The type of a path's values.

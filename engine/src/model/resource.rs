@@ -4,7 +4,6 @@
 
 mod declaration;
 mod departure;
-pub mod fixed;
 mod identity;
 pub mod inspection;
 mod manifest;
@@ -25,6 +24,7 @@ pub use self::{
 pub(crate) use self::{identity::conflicts, mark::undos_after};
 use crate::model::{
     blob::BLOB,
+    earlier,
     expression::is_prototype,
     manifest::{Extension, PathSpec, Type},
     schema::Schema,
@@ -46,6 +46,11 @@ pub const TREE_SEPARATOR: &str = "--";
 /// user's module.
 pub const DISPLACED: &str = "/engine/displaced";
 
+/// The operating system types whose names and values Kraken checks, also without a catalog.
+pub const SYSTEM_TYPES: [&str; 7] =
+    ["units", "packages", "users", "userGroups", "mounts", "sysctl", "kernelModules"];
+/// The types of the modules `file`, `exec` and `service`.
+pub const BASIC_TYPES: [&str; 3] = ["files", "execs", "services"];
 /// The types that manage a part of the file at their `path`.
 pub const EDIT_TYPES: [&str; 3] = ["lines", "blocks", "iniKeys"];
 /// The arguments by which Ansible's modules name the file that they edit.
@@ -131,7 +136,7 @@ pub fn is_reference(key: &str) -> bool {
 
 /// Whether the store derives a key.
 pub fn is_derived(key: &str) -> bool {
-    key.starts_with(DERIVED) || matches!(key, "context" | "released")
+    key.starts_with(DERIVED) || matches!(key, "context" | earlier::RELEASED)
 }
 
 /// Whether a resource is only observed.
@@ -141,8 +146,7 @@ pub fn is_observed(cfg: &State, prefix: &str) -> bool {
 
 /// Whether a resource is a tombstone.
 pub fn is_leaving(cfg: &State, prefix: &str) -> bool {
-    cfg.is_true(&[prefix, LEAVING].concat())
-        || fixed::has_released_key(type_name(prefix)) && cfg.is_true(&[prefix, "released"].concat())
+    cfg.is_true(&[prefix, LEAVING].concat()) || earlier::is_released(cfg, prefix)
 }
 
 /// Whether a path holds the undo mark of a resource, or that of a node's instances.
@@ -287,7 +291,7 @@ pub fn keeps_content(cfg: &State, prefix: &str) -> bool {
 /// The resources whose goal has defaults or derived inputs, and so does not follow from `cfg`.
 pub(crate) fn with_derived_goal<'a>(schema: &Schema, cfg: &'a State) -> BTreeSet<&'a str> {
     let derives = |(prefix, key): &(&str, &str)| {
-        let keys = ["after", "template", "base64", BLOB, "link", "directory", "check", "released"];
+        let keys = ["after", "template", "base64", BLOB, "link", "directory", "check", LEAVING];
         schema.resource_type(prefix).is_some_and(|it| {
             !it.explicit_state || *key == "after" || it.name == "files" && keys.contains(key)
         })

@@ -239,6 +239,14 @@ impl Compiler {
             self.problems.push(place.problem(Code::Twice, why));
         }
         for (at, extension) in manifest.extensions.iter().enumerate() {
+            if let Some(of) = &extension.resource {
+                let keys = ["extensions", &at.to_string(), "resource"];
+                let place =
+                    Place::new(&manifest.module, format!("resource type {}", of.name), &keys);
+                let schema = &mut self.kinds.entry(Name::constant(NODE_KIND)).or_default().schema;
+                let why = resources::add_type(schema, &manifest.module, of).err();
+                self.problems.extend(why.map(|it| place.problem(Code::Unreadable, it)));
+            }
             for (index, path) in extension.paths.iter().enumerate() {
                 let words = format!("extension {}, path {}", extension.name, path.path);
                 let (at, index) = (at.to_string(), index.to_string());
@@ -255,10 +263,6 @@ impl Compiler {
                         if extension.name == SITE_EXTENSION {
                             let top = path.path.split('/').nth(1).map(str::to_owned);
                             self.kinds.entry(kind.clone()).or_default().schema.site.extend(top);
-                        }
-                        let schema = &mut self.kinds.entry(kind.clone()).or_default().schema;
-                        if let Err(why) = resources::add_type(schema, manifest, extension, path) {
-                            self.problems.push(place.problem(Code::Unreadable, why));
                         }
                         self.add_rule(kind, rule, &place);
                     }

@@ -26,10 +26,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use kraken_engine::{
-    model::{
-        manifest::{Manifest, PathSpec, Type},
-        value::Value,
-    },
+    model::{manifest::Manifest, value::Value},
     plan::check::{Finding, Source, Spot},
 };
 use kraken_types::problem::{FAULTS_MAX, Fault};
@@ -200,12 +197,6 @@ fn spell_extension(document: &mut Tree) {
 fn spell_path(path: &mut Tree) {
     if let Some(given) = path.get_mut("type") {
         spell_type(given);
-    }
-    if let Some((Key { place, .. }, remedy)) = path.take("remedy") {
-        let doc = path.take("doc").map(|(_, doc)| doc);
-        let doc = doc.as_ref().and_then(Tree::text).unwrap_or_default();
-        let told = PathSpec::new("", Type::Text).doc(doc).remedy(remedy.text().unwrap_or_default());
-        path.put("doc", place, Tree::of_text(&told.doc, place));
     }
     lists(path, &["knownWhile", "digestOf"]);
     itself(path, "seenBy");

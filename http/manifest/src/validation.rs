@@ -15,7 +15,7 @@ use kraken_engine::{
         manifest::NODE_KIND,
         object::{Labels, Object, ObjectRef},
         path::Path,
-        resource::{self, fixed},
+        resource,
         schema::Schema,
         state::State,
         template::has_markup,
@@ -57,8 +57,10 @@ impl Sense<'_> {
         if let Some(setting) = of.and_then(|it| it.setting_at(resource::split(path.as_str())?.1)) {
             values::check_setting(setting, value)?;
         }
-        let is_users = |schema: &Schema| !schema.is_built_in(resource::type_name(path.as_str()));
-        if fixed::is_system(path.as_str()) && self.catalog.node_schema().is_some_and(is_users) {
+        let top = resource::type_name(path.as_str());
+        let is_users = |schema: &Schema| !schema.is_built_in(top);
+        if resource::SYSTEM_TYPES.contains(&top) && self.catalog.node_schema().is_some_and(is_users)
+        {
             return Ok(());
         }
         let is_boot = |schema: &Schema| {

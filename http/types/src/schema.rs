@@ -150,6 +150,9 @@ struct Extension {
     kind: String,
     /// The paths.
     paths: Vec<DeclaredPath>,
+    /// The declaration of the resource type that the paths of its module form.
+    #[serde(default)]
+    resource: Option<Json>,
 }
 
 /// One path, or one pattern of paths, of a kind.
@@ -178,6 +181,12 @@ struct DeclaredPath {
     digest_of: Vec<String>,
     /// How often it may come back to a value before it is quarantined; the highest: for ever.
     flaps_max: Option<u32>,
+    /// Whether writing it needs the permission `run`.
+    #[serde(default)]
+    code: Option<bool>,
+    /// The advice that users get if no module can change the path.
+    #[serde(default)]
+    remedy: Option<String>,
 }
 
 /// The type of a path's values.

@@ -339,7 +339,6 @@ fn sources() -> Extension {
             "A digest of a template's variables, and its labels.",
         ))
         .path(derived("secrets/*", Type::Text, "A secret that its template names."))
-        .path(derived("released", Type::Bool, "Whether it has left the node's profiles."))
 }
 
 fn extension() -> Extension {

@@ -1,10 +1,6 @@
 //! Refuses values that a tool would read as an option, a pattern or a second line.
 
-use kraken_engine::model::{
-    path::Path,
-    resource::{self, fixed},
-    value::Value,
-};
+use kraken_engine::model::{path::Path, resource, value::Value};
 
 use super::accounts::key_line;
 
@@ -35,14 +31,15 @@ pub(crate) fn check(path: &Path, value: &Value) -> Result<(), String> {
 
 /// The part of [`check`] that nodes repeat.
 pub(super) fn check_syntax(path: &Path, value: &Value) -> Result<(), String> {
-    let of = fixed::type_of(path.as_str()).filter(|it| !it.explicit_state);
-    let Some((of, (_, key))) = of.zip(resource::split(path.as_str())) else { return Ok(()) };
+    let top =
+        Some(resource::type_name(path.as_str())).filter(|it| resource::SYSTEM_TYPES.contains(it));
+    let Some((top, (_, key))) = top.zip(resource::split(path.as_str())) else { return Ok(()) };
     let name = path.segments().nth(1).unwrap_or_default();
-    if !is_name_of(&of.name, name) {
-        return Err(format!("{name:?} is not a valid name in {}", of.name));
+    if !is_name_of(top, name) {
+        return Err(format!("{name:?} is not a valid name in {top}"));
     }
     for text in value.texts().chain(value.as_str()).filter(|_| !key.starts_with("dropIns/")) {
-        let (is_valid, expected) = match (of.name.as_str(), key) {
+        let (is_valid, expected) = match (top, key) {
             _ if text.chars().any(|c| c.is_control() && c != '\t') => (false, "a single line"),
             (top, "name" | "group" | "groups") => (is_name_of(top, text), "a valid name"),
             (_, "version") => (is_name(text, "+.:~^-") && !text.ends_with('-'), "an exact version"),

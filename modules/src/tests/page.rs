@@ -95,7 +95,7 @@ fn row(path: &PathSpec) -> String {
         Type::Share => "count or `%`".to_owned(),
     };
     let unit = path.unit.as_ref().map_or_default(|unit| format!(" {unit}"));
-    format!("| `{}` | {} | {values}{unit} |\n", path.path, path.told().0)
+    format!("| `{}` | {} | {values}{unit} |\n", path.path, path.description())
 }
 
 fn changed(mutation: &MutationSpec) -> String {

@@ -5,12 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     COST_MS_DEFAULT, ChangeSpec, Context, Extension, From, GoalSpec, KindSpec, Manifest,
-    MutationSpec, PathSpec, Retry, SeenBy, SetBy, TIMEOUT_MS_DEFAULT, To, Type, node_kind,
+    MutationSpec, NEEDS_RUN, PathSpec, Retry, SeenBy, SetBy, TIMEOUT_MS_DEFAULT, To, Type,
+    node_kind,
 };
-use crate::model::{time::whole_ms, value::Value};
-
-/// What parts the doc of a path from its remedy.
-pub(super) const REMEDY: &str = "\nRemedy: ";
+use crate::model::{earlier, time::whole_ms, value::Value};
 
 impl Manifest {
     /// A manifest that declares nothing yet.
@@ -115,7 +113,7 @@ impl GoalSpec {
 impl Extension {
     /// An extension of nodes without paths yet.
     pub fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), kind: node_kind(), paths: Vec::new() }
+        Self { name: name.to_owned(), kind: node_kind(), paths: Vec::new(), resource: None }
     }
 
     /// Extends another kind.
@@ -147,6 +145,7 @@ impl PathSpec {
             digest_of: Vec::new(),
             flaps_max: None,
             code: false,
+            remedy: None,
         }
     }
 
@@ -163,28 +162,25 @@ impl PathSpec {
     /// Describes the path in one sentence.
     pub fn doc(mut self, doc: &str) -> Self {
         doc.clone_into(&mut self.doc);
-        self.normalized()
+        // A manifest must equal its decoded copy.
+        earlier::convert_path(&mut self);
+        self
     }
 
-    /// Sets the advice that users get if no module can change the path. It is stored in the
-    /// description.
-    pub fn remedy(mut self, remedy: &str) -> Self {
-        self.doc = format!("{}{REMEDY}{remedy}", self.told().0);
-        self
+    /// Sets the advice that users get if no module can change the path.
+    pub fn remedy(self, remedy: &str) -> Self {
+        Self { remedy: Some(remedy.to_owned()), ..self }
     }
 
     /// Marks a path that decides which code runs, or as which user. Writing it needs the permission
     /// `run`.
     pub fn code(self) -> Self {
-        Self { code: true, ..self }.normalized()
+        Self { code: true, ..self }
     }
 
-    /// Splits the stored description into the description and the remedy.
-    pub fn told(&self) -> (&str, Option<&str>) {
-        match self.doc.split_once(REMEDY) {
-            Some((doc, remedy)) => (doc.trim_end(), Some(remedy.trim())),
-            None => (&self.doc, None),
-        }
+    /// The description for a manual, with the permission that the path needs.
+    pub fn description(&self) -> String {
+        [&*self.doc, if self.code { NEEDS_RUN } else { "" }].join(" ").trim().to_owned()
     }
 
     /// Names the unit of its numbers.

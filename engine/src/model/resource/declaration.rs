@@ -50,9 +50,6 @@ pub struct ResourceType {
     /// The module that declares it.
     #[serde(skip)]
     pub(crate) module: String,
-    /// Whether it comes from the [`fixed`](super::fixed) table.
-    #[serde(skip)]
-    pub(crate) is_fixed: bool,
 }
 
 /// One setting of a resource type.
@@ -147,7 +144,6 @@ impl ResourceType {
             yields_to: Vec::new(),
             after_namesakes: Vec::new(),
             module: name.to_owned(),
-            is_fixed: false,
         }
     }
 
@@ -232,11 +228,6 @@ impl ResourceType {
     /// The module that manages it.
     pub fn module(&self) -> &str {
         &self.module
-    }
-
-    /// Whether a module declares it.
-    pub fn is_declared(&self) -> bool {
-        !self.is_fixed
     }
 
     /// The setting that a key such as `shell` or `dropIns/limits` belongs to.

@@ -33,7 +33,7 @@ use super::{
     DROPPED, EDIT_TYPES, FILE_CONTENTS, Followers, LEAVING, NOTIFY_KEYS, OBSERVED, OnLeave,
     PRECEDES_FILE, Refresh, ResourceType, TURN, UNDONE, WATCH_KEYS,
     declaration::normal_path,
-    fixed, followers,
+    followers,
     identity::{Identities, identities},
     is_derived, is_enforced, is_leaving, is_observed, is_restored, mark, prefixes, undo_mark,
 };
@@ -100,10 +100,10 @@ impl Transition<'_> {
             }
             if stays && !is_observed(after, prefix) {
                 values.extend(self.undone(of, prefix).map(|it| (format!("{prefix}{UNDONE}"), it)));
-                values.extend(self.former_links(of, prefix, &links));
+                values.extend(self.former_links(prefix, &links));
                 continue;
             }
-            let is_undone = self.is_undone(of, prefix);
+            let is_undone = self.is_undone(prefix);
             let is_overwritten = || self.is_overwritten(of, prefix, &heirs);
             let heirs = heirs.get(&(of.name.as_str(), of.identity(before, prefix)));
             let has_heir =
@@ -235,7 +235,6 @@ impl Transition<'_> {
     /// Those may run on what is undone. `links` has the followers before and after the write.
     fn former_links(
         &self,
-        of: &ResourceType,
         prefix: &str,
         links: &LazyCell<[Followers; 2], impl FnOnce() -> [Followers; 2]>,
     ) -> Vec<(String, Value)> {
@@ -245,7 +244,7 @@ impl Transition<'_> {
                 && NOTIFY_KEYS.iter().any(|it| self.pending.get(&[prefix, it.0].concat()).is_some())
         };
         let changes = || self.is_undo && !before.below(prefix).eq(after.below(prefix));
-        if !of.is_declared() || !(changes() || is_pending()) {
+        if !changes() && !is_pending() {
             return Vec::new();
         }
         let [old, new] = links.each_ref().map(|it| it.get(prefix).map_or(&[][..], Vec::as_slice));
@@ -275,7 +274,6 @@ impl Transition<'_> {
     fn restores_former(&self, of: &ResourceType, prefix: &str) -> bool {
         let Self { before, after, .. } = *self;
         after.text(&format!("{prefix}onLeave")) == Some("RESTORE")
-            && of.is_declared()
             && is_enforced(before, prefix)
             && of.identity(before, prefix) != of.identity(after, prefix)
     }
@@ -290,13 +288,12 @@ impl Transition<'_> {
         undo_mark(self.pending, prefix)
     }
 
-    fn is_undone(&self, of: &ResourceType, prefix: &str) -> bool {
-        is_restored(self.pending, prefix)
-            || self.is_undo && of.is_declared() && !is_leaving(self.before, prefix)
+    fn is_undone(&self, prefix: &str) -> bool {
+        is_restored(self.pending, prefix) || self.is_undo && !is_leaving(self.before, prefix)
     }
 
     fn on_leave(&self, of: &ResourceType, prefix: &str) -> OnLeave {
-        match self.before.text(&format!("{prefix}onLeave")).filter(|_| of.is_declared()) {
+        match self.before.text(&format!("{prefix}onLeave")) {
             Some("KEEP") => OnLeave::Keep,
             Some("RESTORE") => OnLeave::Restore,
             Some(_) => OnLeave::Remove,
@@ -347,7 +344,7 @@ impl Transition<'_> {
         let is_lost = |key: &&str| self.is_lost(of, prefix, key);
         let dropped;
         let mut keys = BTreeSet::new();
-        if self.is_undo && of.is_declared() && !is_leaving(before, prefix) {
+        if self.is_undo && !is_leaving(before, prefix) {
             if of.identity(before, prefix) == of.identity(after, prefix) {
                 keys.extend(before.below(prefix).map(|it| it.0).filter(is_lost));
                 dropped = self.dropped(of, prefix);
@@ -427,12 +424,11 @@ impl Transition<'_> {
         let kept = self.before.below(prefix).filter(|it| is_kept(it.0));
         let mut values: BTreeMap<_, _> = kept.map(|(key, value)| (key, value.clone())).collect();
         values.extend([("state", of.states[1].as_str().into()), (LEAVING, true.into())]);
-        values.extend(fixed::has_released_key(&of.name).then(|| ("released", true.into())));
         if action == OnLeave::Restore {
             values.insert(UNDONE, self.tombstone_mark(prefix));
         }
         // Its followers may stop naming it in the same write.
-        for (key, refresh) in NOTIFY_KEYS.into_iter().filter(|_| of.is_declared()) {
+        for (key, refresh) in NOTIFY_KEYS {
             let all = followers.get(prefix).into_iter().flatten();
             let is_meant = |it: &&(String, Refresh)| it.1 == refresh;
             let names = joined(all.filter(is_meant).map(|it| it.0.trim_matches('/')));

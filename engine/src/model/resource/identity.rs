@@ -19,7 +19,7 @@ pub(super) type Identities<'a> = BTreeMap<(&'a str, String), Vec<&'a str>>;
 pub(super) fn identities<'a>(schema: &'a Schema, cfg: &'a State) -> Identities<'a> {
     let mut all = Identities::new();
     for prefix in prefixes(cfg) {
-        if let Some(of) = schema.resource_type(prefix).filter(|it| it.is_declared())
+        if let Some(of) = schema.resource_type(prefix)
             && cfg.get(&format!("{prefix}state")).is_some()
             && !is_leaving(cfg, prefix)
             && !is_prototype(cfg, prefix)

@@ -1,6 +1,4 @@
 //! The paths and mutations that follow from the declaration of a resource type.
-//!
-//! The declaration is encoded as the one value of the path `/NAME/*/kraken.type`.
 
 use std::time::Duration;
 
@@ -14,7 +12,6 @@ use crate::model::{
     template::CONTEXT,
 };
 
-const DECLARATION: &str = "kraken.type";
 /// The keys that every type has besides its settings.
 const RESERVED: &str = "state spec drift error after onLeave notify notifyReload restartOn \
     reloadOn context secrets released when forEach dialect";
@@ -34,18 +31,13 @@ impl ResourceType {
 
     /// The type that a manifest declares, if it declares a valid one.
     pub fn of_manifest(manifest: &Manifest) -> Option<Self> {
-        let ours = manifest.extensions.iter().filter(|it| it.name == RESOURCE_EXTENSION);
-        ours.flat_map(|it| &it.paths).find_map(|it| Self::decode(&manifest.module, it)?.ok())
+        let of = manifest.extensions.iter().find_map(|it| it.resource.as_deref())?;
+        of.of_module(&manifest.module).ok()
     }
 
-    /// The declaration that a path holds; `None` for any other path.
-    pub(crate) fn decode(module: &str, spec: &PathSpec) -> Option<Result<Self, String>> {
-        let name = spec.path.strip_suffix(DECLARATION)?.strip_suffix("/*/")?.strip_prefix('/')?;
-        let Type::Enum(values) = &spec.value_type else { return None };
-        let read = serde_json::from_str::<Self>(values.first()?).map_err(|it| it.to_string());
-        Some(read.and_then(|it| {
-            it.check().map(|()| Self { name: name.to_owned(), module: module.to_owned(), ..it })
-        }))
+    /// Checks it, and names the module that declares it.
+    pub(crate) fn of_module(&self, module: &str) -> Result<Self, String> {
+        self.check().map(|()| Self { module: module.to_owned(), ..self.clone() })
     }
 
     /// Refuses a declaration that cannot work.
@@ -76,10 +68,9 @@ impl ResourceType {
     pub fn extension(&self) -> Extension {
         let mut bare = self.clone();
         bare.settings.values_mut().for_each(|it| it.doc.clear());
-        let encoded = Type::Enum(serde_json::to_string(&bare).into_iter().collect());
+        bare.module.clear();
         let [restart, reload] = NOTIFY_KEYS.map(|it| it.0);
         let mut paths = vec![
-            self.derived(DECLARATION, encoded, "The declaration of the type."),
             self.derived(OBSERVED, Type::Bool, "Whether it is only observed.").code(),
             self.derived(LEAVING, Type::Bool, "Whether it is no longer declared."),
             self.derived(UNDONE, Type::Texts, "A revision, and the settings that it takes back."),
@@ -97,7 +88,7 @@ impl ResourceType {
             let doc = "What happens when it is no longer declared.";
             paths.push(self.input("onLeave", choices, doc).code());
         }
-        Extension { paths, ..Extension::new(RESOURCE_EXTENSION) }
+        Extension { paths, resource: Some(Box::new(bare)), ..Extension::new(RESOURCE_EXTENSION) }
     }
 
     /// The manifest of a module that consists of this type.
@@ -166,10 +157,6 @@ impl ResourceType {
         }
         if self.refresh {
             paths.extend(self.watch_paths());
-        }
-        if super::fixed::has_released_key(&self.name) {
-            let doc = "Whether it has left the node's profiles.";
-            paths.push(self.derived("released", Type::Bool, doc));
         }
         if self.settings.values().any(|it| it.template) {
             let doc = "A digest of the variables of its templates, and their labels.";

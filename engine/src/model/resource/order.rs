@@ -62,7 +62,7 @@ fn references(schema: &Schema, cfg: &State) -> Vec<Edge> {
             let texts = value.texts().chain(value.as_str());
             named.extend(texts.flat_map(|it| types.iter().zip(it.split(':'))));
         }
-        if key == "state" && (of.is_declared() || value.as_str() == Some(&of.states[0])) {
+        if key == "state" {
             let name = prefix.split('/').nth(2).unwrap_or_default();
             named.extend(of.after_namesakes.iter().map(|top| (top, name)));
         }
@@ -71,7 +71,7 @@ fn references(schema: &Schema, cfg: &State) -> Vec<Edge> {
                 add(&format!("{top}/{name}"), Cause::Name);
             }
         }
-        if of.is_declared() && NOTIFY_KEYS.iter().any(|it| it.0 == key) {
+        if NOTIFY_KEYS.iter().any(|it| it.0 == key) {
             let notified = value.texts().flat_map(|it| resolve(cfg, it));
             edges.extend(notified.map(|it| (it, prefix.to_owned(), Cause::Watch)));
         }

@@ -76,7 +76,7 @@ fn sources<'a>(
     }
     let dynamic = cfg.iter().filter_map(|(path, value)| {
         let (prefix, key) = resource::split(path.as_str())?;
-        (expression::is_dynamic(key, value) && schema.resource_type(prefix)?.is_declared())
+        (expression::is_dynamic(key, value) && schema.resource_type(prefix).is_some())
             .then_some(prefix)
     });
     for prefix in dynamic.collect::<BTreeSet<_>>() {

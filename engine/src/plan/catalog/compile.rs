@@ -68,14 +68,13 @@ pub(super) fn path_rule(spec: &PathSpec, place: &Place<'_>) -> Result<PathRule, 
         let why = format!("{input} is not a sibling path of the digest");
         return Err(place.problem_at(&["digestOf"], Code::UnknownPath, why));
     }
-    let (doc, remedy) = spec.told();
     Ok(PathRule {
         module,
         value_type: spec.value_type.clone(),
         unit: spec.unit.clone(),
-        doc: doc.to_owned(),
-        remedy: remedy.map(str::to_owned),
-        is_code: spec.is_code(),
+        doc: spec.description(),
+        remedy: spec.remedy.clone(),
+        is_code: spec.code,
         set_by: spec.set_by.clone(),
         seen_by: spec.seen_by,
         ttl_ms: spec.ttl_ms,

@@ -6,10 +6,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use crate::{
     model::{
         id::Name,
-        manifest::{Extension, Manifest, PathSpec},
         path::{Path, Pattern},
         predicate::On,
-        resource::{RESOURCE_EXTENSION, ResourceType, SITE_EXTENSION, fixed},
+        resource::ResourceType,
         schema::Schema,
         state::State,
     },
@@ -25,24 +24,10 @@ pub(super) struct Coupling {
     used_below: Option<BTreeSet<Path>>,
 }
 
-/// Adds the type that a path declares, or that it belongs to by the [`fixed`] table.
-pub(super) fn add_type(
-    schema: &mut Schema,
-    manifest: &Manifest,
-    extension: &Extension,
-    spec: &PathSpec,
-) -> Result<(), String> {
-    if extension.name == SITE_EXTENSION
-        && let Some(of) = fixed::type_of(&spec.path)
-    {
-        schema.types.entry(of.name.clone()).or_insert_with(|| of.clone());
-    }
-    if extension.name == RESOURCE_EXTENSION
-        && let Some(of) = ResourceType::decode(&manifest.module, spec).transpose()?
-    {
-        schema.types.insert(of.name.clone(), Arc::new(of));
-    }
-    Ok(())
+/// Adds the type that a module declares.
+pub(super) fn add_type(schema: &mut Schema, module: &str, of: &ResourceType) -> Result<(), String> {
+    let earlier = schema.types.insert(of.name.clone(), Arc::new(of.of_module(module)?));
+    earlier.map_or(Ok(()), |it| Err(format!("module {} declares this type too", it.module())))
 }
 
 /// Each module with a path that its mutations or its conditions mention.

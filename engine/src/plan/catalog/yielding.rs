@@ -97,10 +97,13 @@ fn is_of_resources(extension: &Extension) -> bool {
     extension.name == RESOURCE_EXTENSION
 }
 
-/// Removes `kraken.resource` extensions, and all that refers to their paths.
+/// Removes the paths of `kraken.resource` extensions, and all that refers to them.
 fn drop_resource_parts(manifest: &mut Manifest, is_dropped: impl Fn(&Extension) -> bool) {
-    let dropped = manifest.extensions.extract_if(.., |it| is_of_resources(it) && is_dropped(it));
-    let gone: Vec<String> = dropped.flat_map(|it| it.paths).map(|spec| spec.path).collect();
+    let dropped = manifest.extensions.iter_mut().filter(|it| is_of_resources(it) && is_dropped(it));
+    let gone: Vec<String> = dropped.flat_map(|it| it.paths.drain(..)).map(|it| it.path).collect();
+    manifest
+        .extensions
+        .retain(|it| !is_of_resources(it) || !it.paths.is_empty() || it.resource.is_some());
     let stays = |path: &String| !gone.contains(path);
     manifest.discovers.retain(stays);
     manifest.mutations.retain(|it| it.changes.keys().all(stays));
@@ -148,7 +151,8 @@ fn drop_site_parts(all: &[Manifest], is_dropped: impl Fn(&Manifest) -> bool) -> 
         let is_ours = manifest.extensions.iter().any(is_of_site);
         if is_ours && is_dropped(&manifest) {
             drop_resource_parts(&mut manifest, |_| true);
-            let dropped = manifest.extensions.extract_if(.., |it| is_of_site(it));
+            let dropped =
+                manifest.extensions.extract_if(.., |it| is_of_site(it) || is_of_resources(it));
             gone.extend(dropped.flat_map(|it| it.paths).map(|spec| spec.path));
         }
         if !is_ours || !manifest.extensions.is_empty() {

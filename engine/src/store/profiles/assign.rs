@@ -15,7 +15,7 @@ use crate::{
         manifest::NODE_KIND,
         object::{Labels, Object},
         path::Path,
-        resource::{self, fixed},
+        resource,
         schema::Schema,
         state::{STATE_PATHS_MAX, ShapeError, State},
         value::Value,
@@ -218,9 +218,7 @@ impl Assigner<'_> {
             }
             is_plain = merged.state.len() + own.len() < STATE_PATHS_MAX / 2
                 && own.iter().all(|(path, _)| {
-                    fixed::type_of(path.as_str())
-                        .or(self.schema.resource_type(path.as_str()))
-                        .is_none()
+                    self.schema.resource_type(path.as_str()).is_none()
                         && !path.as_str().ends_with("/after")
                 });
         }

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use crate::model::{
     command::Refusal,
     data::{self, Tag},
-    expression,
+    earlier, expression,
     id::Name,
     inherit,
     object::{Labels, Object},
     path::Path,
-    resource::{self, fixed},
+    resource,
     schema::Schema,
     selector::Selector,
     state::State,
@@ -22,6 +22,7 @@ use crate::store::patch::{patch_fields, patch_whole};
 
 /// A profile as it was at one revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(in crate::store) struct Profile {
     pub(in crate::store) name: Name,
     pub(in crate::store) selector: Option<Selector>,
@@ -39,6 +40,26 @@ pub(in crate::store) struct Profile {
     /// Its lists of references, which are joined with those of profiles of equal priority.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) joined: BTreeSet<Path>,
+}
+
+impl Serialize for Profile {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Profile {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut profile = Self::deserialize(deserializer)?;
+        for name in profile.resources.iter().map(|it| resource::type_name(it)) {
+            if !profile.default_states.contains_key(name) {
+                profile
+                    .default_states
+                    .extend(earlier::default_state(name).map(|it| (name.into(), it)));
+            }
+        }
+        Ok(profile)
+    }
 }
 
 patch_whole!(Selector);
@@ -93,10 +114,8 @@ impl Profile {
                     "observe mode covers only resources and vars; move this to another profile";
                 return Err(invalid(outer.as_str(), why.to_owned()));
             }
-            if let Some(of) = of.filter(|it| it.is_declared()) {
-                if fixed::type_of(path.as_str()).is_none_or(|it| it.states[0] != of.states[0]) {
-                    default_states.insert(of.name.clone(), of.states[0].clone());
-                }
+            if let Some(of) = of {
+                default_states.insert(of.name.clone(), of.states[0].clone());
                 let key = resource::split(path.as_str()).unwrap_or_default().1;
                 joined.extend(resource::is_reference(key).then(|| path.clone()));
             }
@@ -158,11 +177,7 @@ impl Profile {
     /// Its resources, each with its default state.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, &str)> {
         self.resources.iter().filter_map(|prefix| {
-            let own = self.default_states.get(resource::type_name(prefix));
-            Some((
-                prefix.as_str(),
-                own.or_else(|| fixed::type_of(prefix)?.states.first())?.as_str(),
-            ))
+            Some((prefix.as_str(), self.default_states.get(resource::type_name(prefix))?.as_str()))
         })
     }
 

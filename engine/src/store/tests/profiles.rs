@@ -45,8 +45,13 @@ fn fleet_at(level: u32, nodes: usize) -> Fleet {
     let files = resource::extension("files")
         .path(PathSpec::input("/files/*/content", Type::Text))
         .path(PathSpec::input("/files/*/template", Type::Text));
-    let manifests =
-        vec![inherit::manifest(), policy::manifest(), Manifest::new("file").extension(files)];
+    let manifests = vec![
+        inherit::manifest(),
+        policy::manifest(),
+        Manifest::new("file")
+            .extension(files)
+            .extension(resource::ResourceType::new("files").explicit_state().batch().extension()),
+    ];
     fleet.try_command(Command::Declare { manifests }).unwrap();
     fleet.apply_txn((1..=nodes).map(|n| put("node", &format!("n{n}"), &[])).collect());
     fleet

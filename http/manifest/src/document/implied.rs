@@ -10,7 +10,7 @@ use kraken_engine::{
         inherit::{self, PROFILE_KIND},
         manifest::NODE_KIND,
         path::Path,
-        resource::{self, fixed},
+        resource,
         schema::Schema,
         value::Value,
     },
@@ -105,14 +105,14 @@ impl Document {
                     || it.resource_type(inner.as_str()).is_some() && [WHEN, FOR_EACH].contains(&key)
             };
             if inner.as_str().ends_with("/state") && !inner.as_str().starts_with("/vars/") {
-                let of = schema.map_or_else(
-                    || fixed::type_of(inner.as_str()),
-                    |it| it.resource_type(inner.as_str()),
-                );
-                if let Some(of) =
-                    of.filter(|it| !it.explicit_state && self.cfg.get(path.as_str()).is_none())
-                {
-                    self.cfg.put(path.as_str(), Some(of.states[0].as_str().into()));
+                let top = resource::type_name(inner.as_str());
+                let default = match schema.map(|it| it.resource_type(inner.as_str())) {
+                    Some(of) => of.filter(|it| !it.explicit_state).map(|it| it.states[0].as_str()),
+                    None if top == "units" => Some("RUN"),
+                    None => resource::SYSTEM_TYPES.contains(&top).then_some("PRESENT"),
+                };
+                if let Some(state) = default.filter(|_| self.cfg.get(path.as_str()).is_none()) {
+                    self.cfg.put(path.as_str(), Some(state.into()));
                 }
             } else if schema.is_none_or(is_ours) {
                 self.cfg.put(path.as_str(), None);

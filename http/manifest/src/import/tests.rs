@@ -1,6 +1,9 @@
 //! Fuzzes the readers. What they translate is tested through `kraken import`.
 
-use kraken_engine::model::manifest::{Extension, Manifest};
+use kraken_engine::model::{
+    manifest::Manifest,
+    resource::{ResourceType, extension},
+};
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::*;
@@ -26,8 +29,9 @@ proptest! {
         (format, start, pieces) in select(&GRAMMARS[..]),
         choices in vec(any::<prop::sample::Index>(), 0..12),
     ) {
-        let files: Extension = kraken_engine::model::resource::extension("files");
-        let catalog = Catalog::build(&[Manifest::new("file").extension(files)]).unwrap();
+        let declared = ResourceType::new("files").explicit_state().batch().extension();
+        let files = Manifest::new("file").extension(extension("files")).extension(declared);
+        let catalog = Catalog::build(&[files]).unwrap();
         let pieces: Vec<&str> = pieces.split('&').collect();
         let rest: String = choices.iter().map(|it| *it.get(&pieces)).collect();
         let text = format!("{start}{rest}");

@@ -10,7 +10,7 @@ use kraken_engine::{
         expression, inherit, nodeset,
         object::Object,
         path::Path,
-        resource::{self, fixed},
+        resource,
         schema::Schema,
         state::State,
         template,
@@ -51,7 +51,10 @@ pub(super) fn is_bookkeeping(cfg: &State, path: &Path) -> bool {
         || resource::split(path.as_str()).is_some_and(|(prefix, key)| {
             key.starts_with(resource::DERIVED) && !prefix.starts_with("/vars/")
                 || resource::is_restored(cfg, prefix) && cfg.get(path.as_str()).is_some()
-                || fixed::type_of(prefix).is_some() && resource::is_derived(key)
+                || resource::is_derived(key)
+                    && [&resource::BASIC_TYPES[..], &resource::SYSTEM_TYPES]
+                        .iter()
+                        .any(|it| it.contains(&resource::type_name(prefix)))
         })
 }
 

@@ -16,6 +16,7 @@ use kraken_engine::model::{
     inherit,
     mutex::lock,
     reach::{ReachError, Response},
+    resource,
     state::State,
     value::Value,
 };
@@ -73,7 +74,7 @@ impl Keeper {
         let invalid = |why: String| Observation::drifted(String::new(), why);
         let name = Name::new(name).map_err(|error| invalid(error.to_string()))?;
         let mut cfg = object.cfg.section(&format!("{TOP}/{name}/"));
-        let is_released = cfg.is_true(&format!("{TOP}/{name}/released"));
+        let is_released = resource::is_leaving(&cfg, &format!("{TOP}/{name}/"));
         if is_released && place(&self.node, &name, &cfg, self.folder.root()).is_err() {
             // Nothing was written at an invalid path, which must not keep the file from leaving.
             cfg.put(&format!("{TOP}/{name}/path"), None);

@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kraken_actors::module::{ObjectView, resource::roster::withdrawn};
-use kraken_engine::model::{id::Name, mutex::lock, state::State};
+use kraken_engine::model::{id::Name, mutex::lock, resource, state::State};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
@@ -157,9 +157,8 @@ impl Keeper {
             // Another file may now claim its path, which its next turn has to find.
             let kept = old.remove(&name).map(|it| Entry { checksum: None, ..it });
             kept.filter(|it| it.cfg == cfg).unwrap_or_else(|| {
-                let is_fixed = !cfg
-                    .below(&prefix)
-                    .any(|it| matches!(it.0, "secret" | "template" | "released"));
+                let is_fixed = !resource::is_leaving(&cfg, &prefix)
+                    && !cfg.below(&prefix).any(|it| matches!(it.0, "secret" | "template"));
                 let valid = Name::new(&name).ok().filter(|_| is_fixed);
                 let at = valid.and_then(|it| place(&self.node, &it, &cfg, self.folder.root()).ok());
                 let has = |keys: &[&str]| cfg.below(&prefix).any(|it| keys.contains(&it.0));

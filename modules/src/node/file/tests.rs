@@ -115,9 +115,7 @@ fn a_poll_with_an_earlier_cfg_does_not_record_a_file_that_has_left() {
         assert_eq!(world.look().await, "PRESENT");
         let earlier = world.node.clone();
         world.node = fake::seen(&fake::node("n1"), resource::REVISION, 2);
-        for key in ["released", resource::LEAVING] {
-            world.node = fake::asked(&world.node, &format!("/files/motd/{key}"), true);
-        }
+        world.node = fake::asked(&world.node, &format!("/files/motd/{}", resource::LEAVING), true);
         world.ask("state", "ABSENT");
         world.mutate("Remove").await.unwrap();
         world.harness.poll(&[earlier]).await;

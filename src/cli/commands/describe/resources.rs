@@ -160,7 +160,7 @@ fn judge(name: &str, cfg: &Values<'_>, dsc: &Values<'_>, findings: &Findings) ->
     } else if !dsc.contains_key("state") && (differs || is_observed) {
         let reason = seen("error").unwrap_or_else(|| "the node has not reported it".to_owned());
         (Status::Unknown, reason)
-    } else if differs && (is_set(cfg, resource::LEAVING) || is_set(cfg, "released")) {
+    } else if differs && is_set(cfg, resource::LEAVING) {
         (Status::Pending, "it has yet to be cleaned up or restored".to_owned())
     } else if let Some(drift) = drift {
         (Status::Drifted, drift)

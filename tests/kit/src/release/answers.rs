@@ -138,15 +138,36 @@ impl Exchange {
     }
 }
 
+/// Gives fields to what earlier releases had at the end of a path's description.
+fn split_description(path: &mut Json) {
+    let whole = path["doc"].as_str().unwrap_or_default().to_owned();
+    let (doc, remedy) = whole.split_once("\nRemedy: ").unwrap_or((&whole, ""));
+    if !remedy.is_empty() {
+        (path["doc"], path["remedy"]) = (doc.trim_end().into(), remedy.into());
+    }
+    if let Some(doc) = doc.strip_suffix("Writing it needs the verb run.") {
+        (path["doc"], path["code"]) = (doc.trim_end().into(), true.into());
+    }
+}
+
 /// Lists the paths of a module by kind. It does not matter which of its extensions declares one.
 fn gather_paths(module: &mut Json) {
     let extensions = module.get_mut("extensions").and_then(Json::as_array_mut);
-    let mut kinds = BTreeMap::<String, Vec<Json>>::new();
+    let (mut kinds, mut resource) = (BTreeMap::<String, Vec<Json>>::new(), None);
     for extension in extensions.into_iter().flatten().filter_map(Json::as_object_mut) {
-        if let Some(Json::Array(paths)) = extension.remove("paths") {
+        resource = resource.or(extension.remove("resource"));
+        if let Some(Json::Array(mut paths)) = extension.remove("paths") {
+            // Format 4 had the resource type as JSON in the only value of a path.
+            let is_type = |it: &mut Json| it["path"].to_string().contains("/kraken.type");
+            let encoded = paths.extract_if(.., is_type).last();
+            resource = resource.or_else(|| encoded?["type"]["enum"][0].as_str()?.parse().ok());
+            paths.iter_mut().for_each(split_description);
             let kind = extension.get("kind").map_or_default(Json::to_string);
             kinds.entry(kind).or_default().extend(paths);
         }
+    }
+    if let Some(resource) = resource {
+        module["resource"] = resource;
     }
     for (kind, paths) in kinds {
         module[format!("{kind} /paths")] = paths.into();

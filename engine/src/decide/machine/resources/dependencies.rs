@@ -90,8 +90,6 @@ impl Resources {
         }
         let types =
             found.into_iter().filter_map(|it| subject.catalog.node_schema()?.resource_type(it));
-        types.into_iter().any(|it| {
-            !it.is_declared() || it.settings.values().any(|it| it.place == Some(Place::Mount))
-        })
+        types.into_iter().any(|it| it.settings.values().any(|it| it.place == Some(Place::Mount)))
     }
 }

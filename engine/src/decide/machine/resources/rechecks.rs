@@ -42,9 +42,7 @@ impl Resources {
             for later in self.successors.get(earlier).into_iter().flatten() {
                 // A service is watched all the time, and a tombstone needs a step anyway.
                 let is_polled = |it: &&mut Resource| {
-                    it.of.is_declared()
-                        && !later.starts_with("/services/")
-                        && resource::is_enforced(&it.cfg, later)
+                    !later.starts_with("/services/") && resource::is_enforced(&it.cfg, later)
                 };
                 if let Some(it) = self.all.get_mut(later.as_str()).filter(is_polled) {
                     // Its last step has not relapsed if it is needed again.

@@ -48,8 +48,11 @@ impl World {
         let write = MutationSpec::new("Write")
             .changes("/files/*/state", From::Any, To::Cfg)
             .timeout(Duration::from_hours(999));
-        let manifest =
-            Manifest::new("file").extension(paths).discovers("/files/*/state").mutation(write);
+        let manifest = Manifest::new("file")
+            .extension(paths)
+            .extension(resource::ResourceType::new("files").explicit_state().batch().extension())
+            .discovers("/files/*/state")
+            .mutation(write);
         let mut cfg = State::new();
         for n in 0..FILES {
             cfg.put(&format!("/files/{n}/state"), Some("a".into()));

@@ -36,7 +36,7 @@ fn no_mutation_changes_the_path() {
 #[test]
 fn whoever_declares_a_path_says_what_is_missing_where_no_module_changes_it() {
     let path = PathSpec::new("/x", Type::Text).doc("The lamp.").remedy("no module lights it");
-    assert_eq!(path.told(), ("The lamp.", Some("no module lights it")));
+    assert_eq!((&*path.doc, path.remedy.as_deref()), ("The lamp.", Some("no module lights it")));
     let lamp = || {
         Manifest::new("lamp").discovers("/x").extension(Extension::new("lamp").path(path.clone()))
     };
