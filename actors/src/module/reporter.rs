@@ -209,6 +209,7 @@ impl Reporter {
     fn mask(&self, value: &Value) -> Value {
         match value {
             Value::Str(text) => self.secrets.mask(&**text).into(),
+            Value::Data(data) => self.secrets.mask(data.text()).into(),
             Value::List(items) => items.iter().map(|item| self.mask(item)).collect(),
             Value::Bool(_) | Value::Int(_) | Value::Float(_) => value.clone(),
         }

@@ -1,14 +1,13 @@
-//! Data that a plain value cannot hold, such as a list of maps, as JSON in a tagged string.
-//!
-//! [`Value`] is part of the stored formats and of the interface of modules, so it gets no new
-//! variants. The API shows the JSON in place of the string.
+//! Data that paths and plain values cannot hold, such as a list of maps or an expression.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
+use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 
 use crate::model::{
-    path::is_plain,
+    intern::intern,
+    path::{Path, is_plain},
     value::{STRING_BYTES_MAX, Value},
 };
 
@@ -17,8 +16,8 @@ pub const ORDER: &str = "kraken.order";
 /// The start of a segment that stands for a key with other characters, which follows in hex.
 const ESCAPED: &str = "kraken.key:";
 
-/// What a tagged string holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How data is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Tag {
     /// Data as a manifest has it. Its maps have no order.
     Plain,
@@ -28,51 +27,100 @@ pub enum Tag {
     Expression,
 }
 
+/// Any JSON, with the way in which it is read. It is kept as text, which takes a fraction of the
+/// memory of a tree, and which the scanners of templates read directly.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Data {
+    tag: Tag,
+    json: Arc<str>,
+}
+
+impl Data {
+    pub(super) fn new(tag: Tag, json: &str) -> Self {
+        Self { tag, json: intern(json) }
+    }
+
+    /// How it is read.
+    pub fn tag(&self) -> Tag {
+        self.tag
+    }
+
+    /// Its JSON.
+    pub fn text(&self) -> &str {
+        &self.json
+    }
+
+    /// Its form in digests, which is also how formats 1 to 4 stored it. Nodes and groups know by
+    /// such digests what is up to date, so this form never changes.
+    pub(super) fn hashed(&self) -> String {
+        format!("\0{}:{}", self.tag.name(), self.json)
+    }
+
+    /// Undoes [`hashed`](Self::hashed).
+    pub(super) fn from_hashed(text: &str) -> Option<Self> {
+        let (name, json) = text.strip_prefix('\0')?.split_once(':')?;
+        Some(Self::new(Tag::named(name)?, json))
+    }
+}
+
 impl Tag {
-    fn prefix(self) -> &'static str {
+    /// The key of the map with one entry as which data is encoded.
+    pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Plain => "\0kraken.json:",
-            Self::Ansible => "\0kraken.ansible:",
-            Self::Expression => "\0kraken.expression:",
+            Self::Plain => "kraken.json",
+            Self::Ansible => "kraken.ansible",
+            Self::Expression => "kraken.expression",
         }
     }
 
-    /// The tag of a string, and its JSON.
-    pub fn split(text: &str) -> Option<(Self, &str)> {
-        let all = [Self::Plain, Self::Ansible, Self::Expression];
-        text.starts_with('\0').then_some(())?;
-        all.into_iter().find_map(|tag| Some((tag, text.strip_prefix(tag.prefix())?)))
+    pub(super) fn named(name: &str) -> Option<Self> {
+        [Self::Plain, Self::Ansible, Self::Expression].into_iter().find(|it| it.name() == name)
     }
 
     /// The tag of a value.
     pub fn of(value: &Value) -> Option<Self> {
-        Some(Self::split(value.as_str()?)?.0)
+        if let Value::Data(data) = value { Some(data.tag) } else { None }
     }
 
     /// Data as a value.
     pub fn encode(self, json: &Json) -> Result<Value, String> {
-        let text = format!("{}{json}", self.prefix());
+        let text = json.to_string();
         if text.len() > STRING_BYTES_MAX {
             return Err(format!("it is limited to {STRING_BYTES_MAX} bytes as JSON; split it"));
         }
-        Ok(text.into())
+        Ok(Value::Data(Data::new(self, &text)))
     }
 }
 
-/// The data of a tagged string.
-pub fn decode(text: &str) -> Option<(Tag, Json)> {
-    let (tag, json) = Tag::split(text)?;
-    Some((tag, serde_json::from_str(json).ok()?))
+/// A value as it is encoded for a digest.
+struct Hashed<'a>(&'a Value);
+
+impl Serialize for Hashed<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Data(data) => serializer.serialize_str(&data.hashed()),
+            Value::Str(text) => serializer.serialize_str(text),
+            value => value.serialize(serializer),
+        }
+    }
 }
 
-/// A value as JSON, with the data of a tagged string.
+/// Paths and values as they are encoded for a digest that is stored; see [`Data`].
+pub(crate) fn hashed<'a>(
+    entries: impl Iterator<Item = (&'a Path, &'a Value)>,
+) -> impl Iterator<Item = (&'a Path, impl Serialize)> {
+    entries.map(|(path, value)| (path, Hashed(value)))
+}
+
+/// A value as JSON.
 pub fn to_json(value: &Value) -> Json {
     match value {
         Value::Bool(truth) => Json::Bool(*truth),
         Value::Int(number) => Json::from(*number),
         Value::Float(number) => Json::from(number.get()),
-        Value::Str(text) => decode(text).map_or_else(|| Json::from(&**text), |it| it.1),
+        Value::Str(text) => Json::from(&**text),
         Value::List(items) => items.iter().map(to_json).collect(),
+        Value::Data(data) => data.json.parse().unwrap_or_else(|_| data.text().into()),
     }
 }
 
@@ -128,8 +176,29 @@ mod tests {
     }
 
     #[test]
+    fn data_has_the_digest_that_it_had_as_a_string() {
+        let (earlier, path) = ("\0kraken.json:[{\"a\":null}]", Path::constant("/vars/x"));
+        let value: Value = rmp_serde::from_slice(&rmp_serde::to_vec(earlier).unwrap()).unwrap();
+        assert_eq!(Ok(&value), Tag::Plain.encode(&json!([{"a": null}])).as_ref());
+        let entries: Vec<_> = hashed([(&path, &value)].into_iter()).collect();
+        let expected = rmp_serde::to_vec(&[(&path, earlier)][..]).unwrap();
+        assert_eq!(rmp_serde::to_vec(&entries).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_string_never_becomes_data_and_data_never_a_string() {
+        let forged = Value::from("\0kraken.expression:\"{{ 1 }}\"");
+        for value in [forged, Tag::Expression.encode(&json!("{{ 1 }}")).unwrap()] {
+            let bytes = rmp_serde::to_vec_named(&value).unwrap();
+            assert_eq!(rmp_serde::from_slice::<Value>(&bytes).unwrap(), value);
+            assert_eq!(serde_json::from_value::<Value>(json!(value)).unwrap(), value);
+        }
+        assert!(serde_json::from_value::<Value>(json!({"a": "b"})).is_err());
+    }
+
+    #[test]
     fn data_is_limited_like_a_string() {
-        let fitting = STRING_BYTES_MAX - Tag::Plain.prefix().len() - 2;
+        let fitting = STRING_BYTES_MAX - 2;
         assert!(Tag::Plain.encode(&"x".repeat(fitting).into()).is_ok());
         assert!(Tag::Plain.encode(&"x".repeat(fitting + 1).into()).is_err());
     }

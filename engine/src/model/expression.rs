@@ -125,7 +125,7 @@ pub fn is_enabled(profile: &State) -> bool {
 pub fn is_expression(schema: &Schema, path: &Path, value: &Value) -> bool {
     let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
     found.is_some_and(|(of, (_, key))| {
-        value.texts().chain(value.as_str()).any(has_markup)
+        value.sources().any(has_markup)
             && !LITERAL_KEYS.contains(&key)
             && !resource::is_derived(key)
             && !of.is_template(key)

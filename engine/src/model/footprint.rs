@@ -27,6 +27,7 @@ impl Footprint for Value {
             + match self {
                 Self::Bool(_) | Self::Int(_) | Self::Float(_) => 0,
                 Self::Str(text) => text.len(),
+                Self::Data(data) => data.text().len(),
                 Self::List(items) => items.footprint(),
             }
     }

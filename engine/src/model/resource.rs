@@ -185,7 +185,7 @@ fn ansible_edits(cfg: &State) -> impl Iterator<Item = (&str, &str)> {
     cfg.starting_with("/ansible/").filter_map(|(path, value)| {
         let prefix = split(path.as_str()).filter(|it| it.1 == "args")?.0;
         // They are a map as JSON, or `key=value` words.
-        let words = value.as_str()?.split(['"', '\'', ':', '=', ' ']).filter(|it| !it.is_empty());
+        let words = value.source()?.split(['"', '\'', ':', '=', ' ']).filter(|it| !it.is_empty());
         let mut pairs = words.clone().zip(words.skip(1));
         let is_file = |it: &(&str, &str)| it.1.starts_with('/') && FILE_ARGUMENTS.contains(&it.0);
         Some((prefix, pairs.find(is_file)?.1))

@@ -20,7 +20,7 @@ impl Share {
         let read = match value {
             Value::Int(count) => u32::try_from(*count).ok().map(Self::Count),
             Value::Str(text) => Self::of_text(text),
-            Value::Bool(_) | Value::Float(_) | Value::List(_) => None,
+            Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Data(_) => None,
         };
         read.ok_or_else(|| format!("{value} is neither a count such as 2 nor a share such as 10%"))
     }

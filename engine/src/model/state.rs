@@ -337,6 +337,13 @@ impl TryFrom<BTreeMap<Path, Value>> for State {
     }
 }
 
+impl State {
+    /// Its form in a digest that is stored.
+    pub(crate) fn hashed(&self) -> BTreeMap<&Path, impl Serialize> {
+        super::data::hashed(self.iter()).collect()
+    }
+}
+
 impl Serialize for State {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter())

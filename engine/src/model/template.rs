@@ -200,13 +200,11 @@ pub fn mentions(source: &str, word: &str) -> bool {
 
 /// The secrets that a template names as `secret("name")`.
 pub fn secrets(source: &str) -> impl Iterator<Item = Name> {
-    // In tagged data, double quotes are escaped.
-    let is_json = Tag::split(source).is_some();
-    let is_escape = move |c| is_json && c == '\\';
     after_word(source, "secret").filter_map(move |rest| {
         let argument = rest.trim_start().strip_prefix('(')?.trim_start();
-        let quoted = argument.trim_start_matches(is_escape).strip_prefix(['"', '\''])?;
-        Name::new(quoted.split(['"', '\'']).next()?.trim_end_matches(is_escape)).ok()
+        // In the JSON of data, double quotes are escaped.
+        let quoted = argument.trim_start_matches('\\').strip_prefix(['"', '\''])?;
+        Name::new(quoted.split(['"', '\'']).next()?.trim_end_matches('\\')).ok()
     })
 }
 
@@ -230,7 +228,7 @@ pub(crate) fn of_layer(cfg: &State) -> impl Iterator<Item = &str> {
     let has_ansible = of_files.into_iter().any(|it| it.as_str() == Some(expression::ANSIBLE));
     let files = cfg.below("/files/").take_while(|_| has_ansible);
     let variables = cfg.below("/vars/").filter(|it| has_ansible || Tag::of(it.1).is_some());
-    let mut texts = files.chain(variables).filter_map(|it| it.1.as_str());
+    let mut texts = files.chain(variables).filter_map(|it| it.1.source());
     let reads = texts.any(|it| has_markup(it) && ansible::reads_nodes(&tags(it)));
     templates(cfg).map(|it| it.1).chain(reads.then_some("{{ nodes() }}"))
 }
@@ -248,7 +246,7 @@ pub fn of_resources<'a>(schema: &Schema, cfg: &'a State) -> Vec<(&'a str, &'a st
         if is_file || of.settings.values().any(|it| it.template) {
             let top = format!("/{}/", of.name);
             found.extend(cfg.starting_with(&top).filter_map(|(path, value)| {
-                let ((prefix, key), source) = (resource::split(path.as_str())?, value.as_str()?);
+                let ((prefix, key), source) = (resource::split(path.as_str())?, value.source()?);
                 let is_template = if is_file {
                     key == "template"
                 } else {

@@ -5,12 +5,18 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::model::{data::Tag, intern::intern};
+use crate::model::{
+    data::{Data, Tag},
+    intern::intern,
+};
 
 /// Longest string value in bytes.
 pub const STRING_BYTES_MAX: usize = 1 << 20;
 /// Most items of a list value.
 pub const LIST_ITEMS_MAX: usize = 4_096;
+
+/// The key under which a string is encoded that could be taken for data of an earlier format.
+const STRING: &str = "kraken.string";
 
 /// One value of a path. JSON at the edges; there is no null, absence being its own thing.
 #[derive(Clone, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +32,8 @@ pub enum Value {
     Str(Arc<str>),
     /// An ordered list.
     List(Arc<[Value]>),
+    /// A map, or anything else that only variables, loops and templates can hold.
+    Data(Data),
 }
 
 impl PartialEq for Value {
@@ -96,15 +104,25 @@ impl Value {
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::Str(text) => Some(text),
-            Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::List(_) => None,
+            Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::List(_) | Self::Data(_) => None,
         }
+    }
+
+    /// What a scan for templates reads of it: a string, or the JSON of data.
+    pub fn source(&self) -> Option<&str> {
+        if let Self::Data(data) = self { Some(data.text()) } else { self.as_str() }
+    }
+
+    /// The same, or the strings of a list.
+    pub fn sources(&self) -> impl Iterator<Item = &str> {
+        self.texts().chain(self.source())
     }
 
     /// The number of an integer value.
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Self::Int(number) => Some(*number),
-            Self::Bool(_) | Self::Float(_) | Self::Str(_) | Self::List(_) => None,
+            Self::Bool(_) | Self::Float(_) | Self::Str(_) | Self::List(_) | Self::Data(_) => None,
         }
     }
 
@@ -112,7 +130,7 @@ impl Value {
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Bool(truth) => Some(*truth),
-            Self::Int(_) | Self::Float(_) | Self::Str(_) | Self::List(_) => None,
+            Self::Int(_) | Self::Float(_) | Self::Str(_) | Self::List(_) | Self::Data(_) => None,
         }
     }
 
@@ -122,7 +140,7 @@ impl Value {
             #[expect(clippy::cast_precision_loss, reason = "compared as a measurement, not kept")]
             Self::Int(number) => Some(*number as f64),
             Self::Float(number) => Some(number.get()),
-            Self::Bool(_) | Self::Str(_) | Self::List(_) => None,
+            Self::Bool(_) | Self::Str(_) | Self::List(_) | Self::Data(_) => None,
         }
     }
 
@@ -130,7 +148,7 @@ impl Value {
     pub fn as_list(&self) -> Option<&[Value]> {
         match self {
             Self::List(items) => Some(items),
-            Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::Str(_) => None,
+            Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::Str(_) | Self::Data(_) => None,
         }
     }
 
@@ -186,7 +204,8 @@ impl fmt::Display for Value {
             Self::Bool(truth) => truth.fmt(f),
             Self::Int(number) => number.fmt(f),
             Self::Float(number) => write!(f, "{:?}", number.get()),
-            Self::Str(text) => f.write_str(Tag::split(text).map_or(text, |it| it.1)),
+            Self::Str(text) => f.write_str(text),
+            Self::Data(data) => f.write_str(data.text()),
             Self::List(items) => {
                 f.write_str("[")?;
                 for (index, item) in items.iter().enumerate() {
@@ -203,6 +222,7 @@ impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Str(text) => write!(f, "{text:?}"),
+            Self::Data(data) => write!(f, "{:?}({})", data.tag(), data.text()),
             Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::List(_) => {
                 fmt::Display::fmt(self, f)
             }
@@ -216,7 +236,11 @@ impl Serialize for Value {
             Self::Bool(truth) => serializer.serialize_bool(*truth),
             Self::Int(number) => serializer.serialize_i64(*number),
             Self::Float(number) => serializer.serialize_f64(number.get()),
+            Self::Str(text) if text.starts_with('\0') => {
+                serializer.collect_map([(STRING, &**text)])
+            }
             Self::Str(text) => serializer.serialize_str(text),
+            Self::Data(data) => serializer.collect_map([(data.tag().name(), data.text())]),
             Self::List(items) => items.serialize(serializer),
         }
     }
@@ -260,7 +284,20 @@ impl<'de> de::Visitor<'de> for ValueVisitor {
         if text.len() > STRING_BYTES_MAX {
             return Err(E::custom(format!("a string is limited to {STRING_BYTES_MAX} bytes")));
         }
-        Ok(text.into())
+        Ok(Data::from_hashed(text).map_or_else(|| text.into(), Value::Data))
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let key = map.next_key::<String>()?.unwrap_or_default();
+        let tag = Tag::named(&key);
+        if tag.is_none() && key != STRING {
+            return Err(de::Error::invalid_type(de::Unexpected::Map, &self));
+        }
+        let text: String = map.next_value()?;
+        if text.len() > STRING_BYTES_MAX {
+            return Err(de::Error::invalid_length(text.len(), &self));
+        }
+        Ok(tag.map_or_else(|| text.as_str().into(), |it| Value::Data(Data::new(it, &text))))
     }
 
     fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {

@@ -32,7 +32,7 @@ impl Store {
             let is_template =
                 |it: &str| self.holds_template(it.strip_prefix("/node").unwrap_or(it));
             for (path, value) in object.cfg.iter().filter(|it| is_template(it.0.as_str())) {
-                let named = crate::model::template::secrets(value.as_str().unwrap_or_default());
+                let named = crate::model::template::secrets(value.source().unwrap_or_default());
                 for (secret, _) in named.filter_map(|it| self.security.secrets.get_key_value(&it)) {
                     paths.entry(secret.as_str()).or_default().push(&path.as_str()[1..]);
                 }

@@ -95,7 +95,7 @@ impl Sense<'_> {
         let key = resource::split(inner.as_str()).unwrap_or_default().1;
         let is_bare = schema.resource_type(inner.as_str()).is_some()
             && [expression::WHEN, expression::FOR_EACH].contains(&key);
-        let sources = match value.as_str() {
+        let sources = match value.source() {
             Some(text) if is_bare && Tag::of(value).is_none() && !has_markup(text) => {
                 vec![format!("{{{{ {text} }}}}")]
             }

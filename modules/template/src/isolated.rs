@@ -16,7 +16,6 @@ use std::{
 };
 
 use kraken_engine::model::{
-    data::{self, Tag},
     expression::Outcome,
     template::{self, NodeEntry},
 };
@@ -44,14 +43,9 @@ pub fn serve_if_asked() -> Option<ExitCode> {
     Some(server::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
-/// Checks the syntax of a template, which may be in either dialect, or of those in tagged data. A
-/// syntax error begins with its line. Blocks.
+/// Checks the syntax of a template in either dialect. A syntax error begins with its line. Blocks.
 pub fn check(source: &str) -> Result<(), String> {
-    if Tag::split(source).is_none() {
-        return variables(source).map(drop);
-    }
-    let mut all = data::strings(&source.into()).into_iter().filter(|it| template::has_markup(it));
-    all.try_for_each(|it| variables(&it).map(drop))
+    variables(source).map(drop)
 }
 
 /// The global names that a template uses. Blocks.

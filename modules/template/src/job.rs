@@ -43,6 +43,8 @@ pub struct Job {
     pub(crate) name: String,
     /// Empty for the expressions of a prototype.
     pub(crate) source: String,
+    /// Whether the source is the JSON of data, whose strings are the templates.
+    is_data: bool,
     /// What is scanned for its inputs; see [`template::scanned`].
     pub(crate) reads: String,
     pub(crate) is_ansible: bool,
@@ -81,11 +83,13 @@ impl Job {
         key: &str,
         facts: impl Iterator<Item = (&'a Path, &'a Value)>,
     ) -> Option<Self> {
-        let source = cfg.text(&[prefix, key].concat())?;
+        let value = cfg.get(&[prefix, key].concat())?;
+        let source = value.source()?;
         let name = cfg.text(&format!("{prefix}{key}File")).unwrap_or(key);
         Some(Self {
             name: name.to_owned(),
             source: source.to_owned(),
+            is_data: matches!(value, Value::Data(_)),
             has_nodes: prefix.starts_with("/files/"),
             item: cfg.get(&[prefix, expression::ITEM].concat()).cloned(),
             includes: cfg.get(&[prefix, expression::INCLUDES].concat()).cloned(),
@@ -114,6 +118,7 @@ impl Job {
         Self {
             name: String::new(),
             source: String::new(),
+            is_data: false,
             reads: reads.to_owned(),
             is_ansible: expression::is_ansible(cfg, prefix),
             has_nodes: false,
@@ -206,7 +211,8 @@ impl Job {
     /// gives JSON, with its strings evaluated.
     pub(crate) fn render_here(&self, nodes: &Arc<[NodeEntry]>) -> Result<String, String> {
         let item = self.item.as_ref().map(data::to_json);
-        let result = if let Some((_, json)) = data::decode(&self.source) {
+        let result = if self.is_data {
+            let json = self.source.parse::<Json>().map_err(|it| self.error(&it.to_string()))?;
             let value = Evaluator::new(self).value(&json, item.as_ref(), true);
             value.map(|it| ansible::ordered_text(&it))
         } else if self.is_ansible {

@@ -25,7 +25,8 @@ impl Templates {
         let path = [prefix, key].concat();
         let facts =
             node.dsc.range::<str, _>((Bound::Included("/host/"), Bound::Excluded("/host0")));
-        let source = node.cfg.text(&path).filter(|it| has_markup(it) || Tag::split(it).is_some());
+        let source =
+            node.cfg.get(&path).filter(|it| Tag::of(it).is_some() || it.sources().any(has_markup));
         let Some(mut job) =
             source.and_then(|_| Job::of_setting(&node.key.name, &node.cfg, prefix, key, facts))
         else {

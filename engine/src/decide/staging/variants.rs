@@ -141,7 +141,7 @@ impl Variants {
             let settings = schema.and_then(|it| it.resource_type(prefix)).map(|it| &it.settings);
             let keys =
                 settings.into_iter().flatten().filter(|it| it.1.template || it.0 == "template");
-            let sources = keys.filter_map(|it| cfg.text(&[prefix, it.0].concat()));
+            let sources = keys.filter_map(|it| cfg.get(&[prefix, it.0].concat())?.source());
             let mut own = sources.flat_map(condition_tags).collect::<Vec<_>>().join(" ");
             own += &expression::source(cfg, prefix);
             code.push(if expression::is_ansible(cfg, prefix) {

@@ -201,7 +201,9 @@ fn sighting_bytes(path: &Path, observed: &Observed) -> usize {
 fn value_bytes(value: &Value) -> usize {
     match value {
         Value::Bool(_) | Value::Int(_) | Value::Float(_) => 9,
-        Value::Str(text) => 5 + text.len(),
+        // Either may be encoded as a map with one key.
+        Value::Str(text) => text.len() + if text.starts_with('\0') { 24 } else { 5 },
+        Value::Data(data) => 24 + data.text().len(),
         Value::List(items) => 5 + items.iter().map(value_bytes).sum::<usize>(),
     }
 }

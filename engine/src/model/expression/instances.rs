@@ -111,7 +111,7 @@ fn settings(
 /// The result of an expression as a value of a setting. For Ansible, `0644` is a number.
 fn convert(wanted: &Type, result: &Json, is_octal: bool) -> Result<Value, String> {
     let text = |json: &Json| match json {
-        Json::String(text) if text.len() > STRING_BYTES_MAX || Tag::split(text).is_some() => {
+        Json::String(text) if text.len() > STRING_BYTES_MAX => {
             Err(format!("the result is no text of up to {STRING_BYTES_MAX} bytes"))
         }
         Json::String(text) => Ok(Value::from(&**text)),

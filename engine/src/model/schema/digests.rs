@@ -4,6 +4,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Inputs, head};
 use crate::model::{
+    data,
     path::{Bindings, Path, Pattern},
     state::State,
     value::Value,
@@ -27,6 +28,7 @@ pub fn digest_of(cfg: &State, patterns: &[Pattern], bindings: &Bindings) -> Valu
 /// The digest of Cfg paths and their values, in order of path.
 pub(super) fn digest(inputs: &Inputs<'_>) -> Value {
     // Plain data always encodes.
-    let bytes = rmp_serde::to_vec(inputs).unwrap_or_default();
+    let inputs: Vec<_> = data::hashed(inputs.iter().copied()).collect();
+    let bytes = rmp_serde::to_vec(&inputs).unwrap_or_default();
     format!("{:032x}", xxh3_128(&bytes)).into()
 }

@@ -43,7 +43,7 @@ impl Type {
         match (self, value) {
             (Self::Bool, Value::Bool(_))
             | (Self::Float, Value::Int(_) | Value::Float(_))
-            | (Self::Text, Value::Str(_)) => true,
+            | (Self::Text, Value::Str(_) | Value::Data(_)) => true,
             (Self::Int { min, max }, Value::Int(number)) => (min..=max).contains(&number),
             (Self::Enum(allowed), Value::Str(text)) => {
                 allowed.iter().any(|value| value.as_str() == &**text)

@@ -35,7 +35,7 @@ pub(crate) fn with_variables(cfg: &State, mut all: String) -> String {
         for path in paths {
             let below = format!("{path}/");
             let values = cfg.get(&path).into_iter().chain(cfg.below(&below).map(|it| it.1));
-            let has_code = |it: &&Value| it.texts().chain(it.as_str()).any(has_markup);
+            let has_code = |it: &&Value| it.sources().any(has_markup);
             all.extend(values.filter(has_code).map(code));
         }
     }

@@ -61,7 +61,7 @@ fn may_read_label(rest: &str, label: &Name) -> bool {
 fn digest_below(cfg: &State, prefix: &str) -> Value {
     let values = cfg.section(prefix).filtered(|path| !inherit::is_recorded(path));
     // Plain data always encodes.
-    format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values).unwrap_or_default())).into()
+    format!("{:016x}", xxh3_64(&rmp_serde::to_vec(&values.hashed()).unwrap_or_default())).into()
 }
 
 /// What to scan for each resource that has a template or an expression. `derived` gets its marks.
@@ -125,7 +125,7 @@ impl Inputs {
     pub(crate) fn may_have(schema: &Schema, cfg: &State) -> bool {
         cfg.iter().any(|(path, value)| {
             if path.as_str().starts_with("/vars/") {
-                return value.texts().chain(value.as_str()).any(has_markup);
+                return value.sources().any(has_markup);
             }
             let found = schema.resource_type(path.as_str()).zip(resource::split(path.as_str()));
             found.is_some_and(|(of, (_, key))| {
@@ -142,7 +142,10 @@ impl Inputs {
         if self.derived.is_empty() || !expression::is_ansible(cfg, prefix) {
             return context.clone();
         }
-        let includes = cfg.text(&[prefix, expression::INCLUDES].concat()).unwrap_or_default();
+        let includes = match cfg.get(&[prefix, expression::INCLUDES].concat()) {
+            Some(Value::Data(data)) => data.hashed(),
+            other => other.map_or_default(Value::to_string),
+        };
         let dialect = format!("ansible {:016x}", xxh3_64(includes.as_bytes()));
         context.texts().chain([&*dialect]).map(Value::from).collect()
     }

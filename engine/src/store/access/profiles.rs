@@ -83,7 +83,7 @@ impl Store {
         }
         let text = value.as_str().unwrap_or_default();
         let named = Name::new(text).ok().filter(|_| names_secret(&self.catalog, &node, path));
-        let inserted = value.texts().chain([text]).flat_map(template::secrets);
+        let inserted = value.sources().flat_map(template::secrets);
         let inserted = inserted.filter(|_| self.holds_template(path.as_str()));
         let denied =
             inserted.chain(named).find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
@@ -111,7 +111,7 @@ impl Store {
             self.holds_template(path.as_str())
                 && before.and_then(|it| it.cfg.get(path.as_str())) != Some(value)
         });
-        let texts = changed.flat_map(|it| it.1.texts().chain(it.1.as_str()));
+        let texts = changed.flat_map(|it| it.1.sources());
         let mut named = texts.flat_map(template::secrets);
         let denied = named.find(|it| view.on_secret(Verb::Use, it.as_str()).is_none());
         denied.map_or(Ok(()), |secret| Err(format!("use the secret {secret}")))

@@ -277,7 +277,8 @@ impl Staged<'_> {
             MACHINE | PLACEMENT | QUOTA | METRICS_PROVIDER => return Ok(()),
             _ => {}
         }
-        cfg.put(DIGEST, Some(digest(&cfg).into()));
+        let digest = digest(&cfg.hashed());
+        cfg.put(DIGEST, Some(digest.into()));
         if let Some(source) = source {
             copy_access(schema, &source.cfg, &mut cfg);
         }

@@ -28,7 +28,12 @@ pub(crate) const FIXED: [&str; 6] =
 pub(crate) struct Template {
     pub(crate) kind: Name,
     pub(crate) labels: Labels,
+    #[serde(serialize_with = "hashed")]
     pub(crate) cfg: State,
+}
+
+fn hashed<S: serde::Serializer>(cfg: &State, serializer: S) -> Result<S::Ok, S::Error> {
+    cfg.hashed().serialize(serializer)
 }
 
 /// A short digest, the same on every member.

@@ -144,7 +144,7 @@ impl Tree {
                 Value::Int(number) => visitor.visit_i64(number),
                 Value::Float(number) => visitor.visit_f64(number.get()),
                 Value::Str(text) => visitor.visit_str(&text),
-                Value::List(_) => visitor.visit_unit(),
+                Value::List(_) | Value::Data(_) => visitor.visit_unit(),
             },
             Node::List(items) => visitor.visit_seq(Items { items: items.into_iter(), next: 0 }),
             Node::Map(entries) => {

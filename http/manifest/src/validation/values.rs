@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use kraken_engine::{
     model::{
         boot::GATEWAY,
+        data,
         id::Name,
         manifest::{NODE_KIND, To},
         path::Path,
@@ -110,9 +111,11 @@ pub fn check_label(value: &str) -> Result<(), String> {
 
 /// Checks a value against the declaration of its setting.
 pub(crate) fn check_setting(setting: &Setting, value: &Value) -> Result<(), String> {
-    if let Some(source) = value.as_str().filter(|it| setting.template && has_markup(it)) {
-        return kraken_template::check(source).map_err(|why| format!("template, {why}"));
+    if setting.template && value.source().is_some_and(has_markup) {
+        let mut sources = data::strings(value).into_iter().filter(|it| has_markup(it));
+        let checked = sources.try_for_each(|it| kraken_template::check(&it));
+        return checked.map_err(|why| format!("template, {why}"));
     }
     let Some(expected) = &setting.pattern else { return Ok(()) };
-    kraken_template::pattern::check(expected, value.texts().chain(value.as_str()))
+    kraken_template::pattern::check(expected, value.sources())
 }

@@ -184,7 +184,7 @@ fn is_zero(value: &Value) -> bool {
         Value::Bool(truth) => !truth,
         Value::Int(number) => *number == 0,
         Value::Str(text) => text.is_empty(),
-        Value::Float(_) | Value::List(_) => false,
+        Value::Float(_) | Value::List(_) | Value::Data(_) => false,
     }
 }
 
