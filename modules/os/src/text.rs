@@ -1,7 +1,6 @@
-//! The bytes of a file as text: UTF-8, with or without a byte order mark, or UTF-16, as some
-//! editors and shells save it.
+//! The bytes of a file as text: UTF-8, or UTF-16 with a byte order mark, as Windows saves it.
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 
 /// Bytes that are no text, and where.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,13 +16,7 @@ pub struct NotText {
 
 /// Decodes bytes, without their byte order mark.
 pub fn read(bytes: &[u8]) -> Result<String, NotText> {
-    // The patterns of YAML 1.2, section 5.2, which the Encoding Standard lacks.
-    let (encoding, start) = match bytes {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => return Err(after("", "this is UTF-32")),
-        [1..=0xFF, 0, 1..=0xFF, 0, ..] => (UTF_16LE, 0),
-        [0, 1..=0xFF, 0, 1..=0xFF, ..] => (UTF_16BE, 0),
-        _ => Encoding::for_bom(bytes).unwrap_or((UTF_8, 0)),
-    };
+    let (encoding, start) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
     let mut text = String::with_capacity(capacity.unwrap_or_default());
@@ -50,9 +43,8 @@ fn after(text: &str, why: &str) -> NotText {
 mod tests {
     use super::*;
 
-    fn utf16(text: &str, mark: bool, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        let mark = mark.then_some(0xFEFF);
-        mark.into_iter().chain(text.encode_utf16()).flat_map(bytes).collect()
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        [0xFEFF].into_iter().chain(text.encode_utf16()).flat_map(bytes).collect()
     }
 
     #[test]
@@ -61,10 +53,8 @@ mod tests {
         for bytes in [
             text.as_bytes().to_vec(),
             [b"\xEF\xBB\xBF", text.as_bytes()].concat(),
-            utf16(text, true, u16::to_le_bytes),
-            utf16(text, true, u16::to_be_bytes),
-            utf16(text, false, u16::to_le_bytes),
-            utf16(text, false, u16::to_be_bytes),
+            utf16(text, u16::to_le_bytes),
+            utf16(text, u16::to_be_bytes),
         ] {
             assert_eq!(read(&bytes).as_deref(), Ok(text), "{bytes:?}");
         }
@@ -91,13 +81,9 @@ mod tests {
                 "line 1, column 4: the byte 0x84 is not UTF-8; save the file as UTF-8",
             ),
             (
-                [utf16("a\nbc", true, u16::to_le_bytes), vec![b'd']].concat(),
+                [utf16("a\nbc", u16::to_le_bytes), vec![b'd']].concat(),
                 "line 2, column 3: this is UTF-16 with a truncated character; save the file as \
                  UTF-8",
-            ),
-            (
-                vec![0xFF, 0xFE, 0, 0, b'a', 0, 0, 0],
-                "line 1, column 1: this is UTF-32; save the file as UTF-8",
             ),
         ] {
             assert_eq!(read(&bytes).unwrap_err().to_string(), expected);
