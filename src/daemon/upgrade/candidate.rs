@@ -46,11 +46,7 @@ pub(super) async fn check_config(program: &Path) -> Result<(), String> {
     let said = String::from_utf8_lossy(&output.stderr);
     let status = output.status.to_string();
     let said = said.lines().next().unwrap_or(&status).trim_start_matches("kraken: ");
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(format!("it could not start again: {said:.300}"))
-    }
+    if output.status.success() { Ok(()) } else { Err(format!("a restart would fail: {said:.300}")) }
 }
 
 impl Identity {

@@ -236,7 +236,7 @@ async fn an_upgrade_waits_for_steps_and_leaves_no_node_that_cannot_start() -> Re
     )
     .await?;
     shell.run("cp n1/kraken.toml right; echo 'levle = 1' >>n1/kraken.toml").await?;
-    shell.fails("kraken upgrade good n1", "n1: it could not start again").await?;
+    shell.fails("kraken upgrade good n1", "n1: a restart would fail").await?;
     shell.run("cp right n1/kraken.toml").await?;
 
     let job = "cd ${0%/*}; echo start >>job; until [ -e go ]; do sleep 0.1; done";
