@@ -15,7 +15,7 @@ use kraken_engine::{
         template,
         time::Millis,
     },
-    store::{LEVEL, Store},
+    store::Store,
 };
 use kraken_template::Job;
 use kraken_types::problem::{FAULTS_MAX, Fault};
@@ -36,7 +36,6 @@ fn declare(text: &str, modules: Vec<Manifest>) -> Result<(Store, Vec<Document>),
         other => vec![Fault::new(other)],
     })?;
     let mut store = Store::new();
-    apply(&mut store, Command::Raise { level: LEVEL })?;
     apply(&mut store, Command::Declare { manifests: modules })?;
     apply(
         &mut store,
