@@ -151,7 +151,7 @@ struct Extension {
     /// The paths.
     paths: Vec<DeclaredPath>,
     /// The declaration of the resource type that the paths of its module form.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     resource: Option<Json>,
 }
 
@@ -182,10 +182,10 @@ struct DeclaredPath {
     /// How often it may come back to a value before it is quarantined; the highest: for ever.
     flaps_max: Option<u32>,
     /// Whether writing it needs the permission `run`.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     code: Option<bool>,
     /// The advice that users get if no module can change the path.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     remedy: Option<String>,
 }
 
