@@ -202,6 +202,15 @@ impl Schema {
         self.rules.values().flatten()
     }
 
+    /// The rules with the same first segment as a path or a pattern.
+    pub(crate) fn rules_beside(&self, path: &str) -> &[PathRule] {
+        self.rules.get(head(path)).map_or_default(Vec::as_slice)
+    }
+
+    pub(crate) fn rules_beside_mut(&mut self, path: &str) -> &mut [PathRule] {
+        self.rules.get_mut(head(path)).map_or_default(Vec::as_mut_slice)
+    }
+
     pub(crate) fn rules_mut(&mut self) -> impl Iterator<Item = &mut PathRule> {
         self.rules.values_mut().flatten()
     }

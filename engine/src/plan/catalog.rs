@@ -18,7 +18,7 @@ use std::{
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use self::compile::{Place, check_mutation, compile, path_rule, rule_of};
-pub(crate) use self::compile::{covers, overlap};
+pub(crate) use self::compile::{covers, overlap, overlapping};
 use crate::{
     model::{
         id::Name,
@@ -275,7 +275,7 @@ impl Compiler {
     fn add_rule(&mut self, kind: Name, rule: PathRule, place: &Place<'_>) {
         let spot = (kind.clone(), rule.pattern.clone());
         let schema = &mut self.kinds.entry(kind).or_default().schema;
-        let clash = schema.rules().find(|other| overlap(&other.pattern, &rule.pattern)).cloned();
+        let clash = overlapping(schema, &rule.pattern).next().cloned();
         if let Some(other) = clash {
             let (path, module) = (&other.pattern, &other.module);
             let why = format!("it overlaps {path} of module {module}; {SHARED}");
@@ -322,7 +322,8 @@ impl Compiler {
                 None => !is_workload(manifest),
             };
             for kind in self.kinds.values_mut().filter(|kind| is_meant(kind)) {
-                for rule in kind.schema.rules_mut().filter(|r| r.pattern.as_str() == pattern) {
+                let rules = kind.schema.rules_beside_mut(pattern).iter_mut();
+                for rule in rules.filter(|r| r.pattern.as_str() == pattern) {
                     rule.discovered = true;
                     declared = true;
                 }

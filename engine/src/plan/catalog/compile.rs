@@ -250,6 +250,14 @@ pub(crate) fn overlap(a: &Pattern, b: &Pattern) -> bool {
     matches(a, b, true)
 }
 
+/// The rules that have a path in common with a pattern.
+pub(crate) fn overlapping<'a>(
+    schema: &'a Schema,
+    pattern: &Pattern,
+) -> impl Iterator<Item = &'a PathRule> {
+    schema.rules_beside(pattern.as_str()).iter().filter(|it| overlap(&it.pattern, pattern))
+}
+
 /// Whether the segments of two patterns match. A star of `a` matches any segment; with
 /// `is_symmetric`, so does one of `b`. A node compares all pairs of declared paths when it starts,
 /// so this stops at the first byte that differs.

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{KindCatalog, compile::overlap};
+use super::{
+    KindCatalog,
+    compile::{overlap, overlapping},
+};
 use crate::model::{
     batch,
     mutation::{Lane, Mutation},
@@ -17,15 +20,16 @@ use crate::model::{
 /// Marks the paths of a kind that concern the lanes, and finds what the host of an object must know
 /// of other objects.
 pub(super) fn mark(kind: &mut KindCatalog) {
-    let quorum = closure(kind, Lane::Quorum, |rule, marked| rests_on(kind, rule, marked));
-    let host = closure(kind, Lane::Itself, |rule, marked| bears(kind, rule, marked));
+    let conditional: Vec<_> = kind.schema.rules().filter(|it| !it.known_while.is_empty()).collect();
+    let quorum = closure(kind, Lane::Quorum, |rule| dependants(kind, &conditional, rule));
+    let host = closure(kind, Lane::Itself, |rule| prerequisites(kind, rule));
     let has_scheduler = kind.schema.is_built_in(batch::MODULE);
     for rule in kind.schema.rules_mut() {
         rule.concerns_quorum = quorum.contains(&rule.pattern)
             || has_scheduler && rule.pattern.as_str() == batch::DRIVER;
         rule.concerns_host = host.contains(&rule.pattern);
     }
-    let hosts = kind.mutations.iter().filter(|mutation| changes_any(mutation, &host));
+    let hosts = kind.mutations.iter().filter(|it| host.iter().any(|path| has(changed(it), path)));
     kind.elsewhere_of_host = elsewhere(hosts.map(AsRef::as_ref));
     kind.elsewhere = elsewhere(kind.mutations.iter().map(AsRef::as_ref));
 }
@@ -39,62 +43,56 @@ fn elsewhere<'a>(mutations: impl Iterator<Item = &'a Mutation>) -> Arc<[(On, Pat
 }
 
 /// The paths for which a lane answers, and all that follow from them.
-fn closure(
-    kind: &KindCatalog,
+fn closure<'a>(
+    kind: &'a KindCatalog,
     lane: Lane,
-    follows: impl Fn(&PathRule, &[Pattern]) -> bool,
-) -> Vec<Pattern> {
+    following: impl Fn(&'a PathRule) -> Vec<&'a Pattern>,
+) -> BTreeSet<Pattern> {
     let answers = |rule: &&PathRule| {
         rule.changed_from == Some(lane) || lane == Lane::Quorum && rule.is_left_alone()
     };
-    let mut marked: Vec<Pattern> =
-        kind.schema.rules().filter(answers).map(|rule| rule.pattern.clone()).collect();
-    // A pass that finds none is the last; each finds one of finitely many.
-    loop {
-        let next = |rule: &&PathRule| !marked.contains(&rule.pattern) && follows(rule, &marked);
-        let found: Vec<Pattern> =
-            kind.schema.rules().filter(next).map(|rule| rule.pattern.clone()).collect();
-        if found.is_empty() {
-            return marked;
+    let (mut marked, mut open) =
+        (BTreeSet::new(), Vec::from_iter(kind.schema.rules().filter(answers)));
+    while let Some(rule) = open.pop() {
+        if marked.insert(rule.pattern.clone()) {
+            open.extend(following(rule).into_iter().flat_map(|it| overlapping(&kind.schema, it)));
         }
-        marked.extend(found);
     }
+    marked
 }
 
-/// Whether a path is reached, known or asked for only by way of a marked one.
-fn rests_on(kind: &KindCatalog, rule: &PathRule, marked: &[Pattern]) -> bool {
-    let this = [rule.pattern.clone()];
-    let mut changing = kind.mutations.iter().filter(|mutation| changes_any(mutation, &this));
-    let is_input = |other: &PathRule| {
-        other.digest_of.iter().any(|input| is_any(input, &this)) && is_any(&other.pattern, marked)
-    };
-    rule.known_while.iter().any(|condition| is_any(&condition.pattern, marked))
-        || changing.any(|mutation| needs_any(mutation, marked))
-        || kind.schema.rules().any(is_input)
+/// The paths that are reached, known or asked for only by way of this one.
+fn dependants<'a>(
+    kind: &'a KindCatalog,
+    conditional: &[&'a PathRule],
+    rule: &'a PathRule,
+) -> Vec<&'a Pattern> {
+    let known = conditional.iter().filter(|it| has(conditions(it), &rule.pattern));
+    let needing = kind.mutations.iter().filter(|it| has(needed(it), &rule.pattern));
+    let reached = needing.flat_map(|it| changed(it));
+    known.map(|it| &it.pattern).chain(reached).chain(&rule.digest_of).collect()
 }
 
-/// Whether a marked path is changed or known only by way of this one, or together with it.
-fn bears(kind: &KindCatalog, rule: &PathRule, marked: &[Pattern]) -> bool {
-    let this = [rule.pattern.clone()];
-    // The one path first: few name it, and only those are held against all that are marked.
-    let mut naming = kind.mutations.iter().filter(|m| needs_any(m, &this) || changes_any(m, &this));
-    let is_known_by =
-        |other: &&PathRule| other.known_while.iter().any(|c| is_any(&c.pattern, &this));
-    naming.any(|mutation| changes_any(mutation, marked))
-        || kind.schema.rules().filter(is_known_by).any(|other| is_any(&other.pattern, marked))
+/// The paths by way of which this one is changed or known, and those that change together with it.
+fn prerequisites<'a>(kind: &'a KindCatalog, rule: &'a PathRule) -> Vec<&'a Pattern> {
+    let changing = kind.mutations.iter().filter(|it| has(changed(it), &rule.pattern));
+    changing.flat_map(|it| needed(it).chain(changed(it))).chain(conditions(rule)).collect()
 }
 
-fn is_any(pattern: &Pattern, others: &[Pattern]) -> bool {
-    others.iter().any(|other| overlap(other, pattern))
+fn has<'a>(mut all: impl Iterator<Item = &'a Pattern>, pattern: &Pattern) -> bool {
+    all.any(|it| overlap(it, pattern))
 }
 
-fn changes_any(mutation: &Mutation, patterns: &[Pattern]) -> bool {
-    mutation.changes.iter().any(|change| is_any(&change.path, patterns))
+fn conditions(rule: &PathRule) -> impl Iterator<Item = &Pattern> {
+    rule.known_while.iter().map(|it| &it.pattern)
 }
 
-/// Whether a mutation asks something of one of these paths of the object itself.
-fn needs_any(mutation: &Mutation, patterns: &[Pattern]) -> bool {
+fn changed(mutation: &Mutation) -> impl Iterator<Item = &Pattern> {
+    mutation.changes.iter().map(|it| &it.path)
+}
+
+/// The paths of the object itself of which a mutation asks something.
+fn needed(mutation: &Mutation) -> impl Iterator<Item = &Pattern> {
     let guards = mutation.requires.iter().chain(&mutation.excludes);
-    let mut own = guards.filter(|guard| guard.on == On::Itself);
-    own.any(|guard| is_any(&guard.path, patterns))
+    guards.filter(|it| it.on == On::Itself).map(|it| &it.path)
 }

@@ -42,7 +42,8 @@ const AS_CFG: &str = "what Cfg says";
 const OTHER: &str = "another value";
 
 pub(super) fn check(kind: &Kind<'_>, findings: &mut Findings<'_>) {
-    let mut proof = Proof { kind, basis: Basis::new(kind.kind), planner: Planner::new(), asked: 0 };
+    let (basis, relaxed) = (Basis::new(kind.kind), kind.kind.clone());
+    let mut proof = Proof { kind, basis, relaxed, planner: Planner::new() };
     // What modules name matters most, so that it comes before the bound.
     for goal in &kind.kind.goals {
         proof.named(goal, findings);
@@ -104,8 +105,9 @@ fn leads(kind: &KindCatalog, pattern: &Pattern, value: &Value) -> bool {
 struct Proof<'a> {
     kind: &'a Kind<'a>,
     basis: Basis<'a>,
+    /// The kind with the relaxed mutations of the latest goal.
+    relaxed: KindCatalog,
     planner: Planner,
-    asked: u64,
 }
 
 /// Why a goal is not proved: from where it is not reached.
@@ -158,12 +160,11 @@ impl<'a> Proof<'a> {
     /// Seeks a way to what is wanted, all of it together, from wherever the mutations of its paths
     /// leave an object.
     fn refute(&mut self, wanted: &Goal, cfg: &State) -> Option<Refuted<'a>> {
-        let mut relaxed = Relaxed::new(&self.basis, wanted).build();
-        self.asked += 1;
-        relaxed.digest = self.asked;
+        self.relaxed.mutations = Relaxed::new(&self.basis, wanted).mutations();
+        self.relaxed.digest = self.relaxed.digest.wrapping_add(1);
         starts(self.kind.kind, wanted).into_iter().find_map(|from| {
             let facts = Seen(&from.state);
-            let question = Question { kind: &relaxed, goal: wanted, cfg, facts: &facts };
+            let question = Question { kind: &self.relaxed, goal: wanted, cfg, facts: &facts };
             let reason = self.planner.plan(&question).err()?;
             Some(Refuted { from, reason })
         })

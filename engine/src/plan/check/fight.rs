@@ -11,7 +11,7 @@ use crate::{
         mutation::{Mutation, To},
         path::Pattern,
     },
-    plan::catalog::overlap,
+    plan::catalog::overlapping,
 };
 
 pub(super) fn check(kind: &Kind<'_>, findings: &mut Findings<'_>) {
@@ -39,12 +39,12 @@ fn contested<'a>(kind: &Kind<'_>, one: &'a Mutation, other: &Mutation) -> Option
         (To::Cfg, _) | (_, To::Cfg) => false,
     };
     let unset = |path: &Pattern| {
-        let mut rules = kind.kind.schema.rules().filter(|rule| overlap(&rule.pattern, path));
-        rules.any(|rule| rule.set_by == SetBy::Nobody && rule.digest_of.is_empty())
+        overlapping(&kind.kind.schema, path)
+            .any(|rule| rule.set_by == SetBy::Nobody && rule.digest_of.is_empty())
     };
     let changed = one.changes.iter().find(|change| {
         let others = other.changes.iter().filter(|held| held.path == change.path);
-        unset(&change.path) && others.into_iter().any(|held| apart(&change.to, &held.to))
+        others.into_iter().any(|held| apart(&change.to, &held.to)) && unset(&change.path)
     })?;
     let (ours, theirs) = (guards(one), guards(other));
     let at_once = !ours.iter().any(|guard| theirs.iter().any(|held| exclude(guard, held)));

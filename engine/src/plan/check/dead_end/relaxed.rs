@@ -19,7 +19,7 @@ use crate::{
         value::{Finite, Value},
     },
     plan::{
-        catalog::{KindCatalog, overlap},
+        catalog::{KindCatalog, overlap, overlapping},
         check::guards::{Guard, guards},
     },
 };
@@ -27,8 +27,8 @@ use crate::{
 /// What the relaxations of a kind have in common, whatever the goal.
 pub(super) struct Basis<'a> {
     kind: &'a KindCatalog,
-    /// The values at which a look may find each path that a mutation changes.
-    findable: BTreeMap<&'a Pattern, BTreeSet<Value>>,
+    /// A look for each value at which it may find a path that a mutation changes.
+    looks: Vec<(&'a Pattern, Value, Arc<Mutation>)>,
     /// The paths of conditions that some mutation changes.
     changeable: BTreeSet<&'a Pattern>,
 }
@@ -43,8 +43,13 @@ impl<'a> Basis<'a> {
             .map(|condition| &condition.path)
             .filter(|path| changed.iter().any(|it| overlap(it, path)))
             .collect();
-        let findable = changed.into_iter().map(|it| (it, values(kind, it))).collect();
-        Self { kind, findable, changeable }
+        let findable = changed
+            .into_iter()
+            .flat_map(|path| values(kind, path).into_iter().map(move |value| (path, value)));
+        let looks = findable.enumerate().filter_map(|(at, (path, value))| {
+            Some((path, value.clone(), look(&format!("Look{at}"), path, value)?))
+        });
+        Self { kind, looks: looks.collect(), changeable }
     }
 }
 
@@ -68,18 +73,11 @@ impl<'a> Relaxed<'a> {
 }
 
 impl Relaxed<'_> {
-    pub(super) fn build(&self) -> KindCatalog {
-        let mut relaxed = self.basis.kind.clone();
-        let given = self.basis.kind.mutations.iter();
-        relaxed.mutations = given.map(|mutation| Arc::new(self.mutation(mutation))).collect();
-        for (pattern, values) in &self.basis.findable {
-            // A look must not find by chance what is to be reached.
-            for value in values.iter().filter(|it| !self.is_sought(pattern, it)) {
-                let name = format!("Look{}", relaxed.mutations.len());
-                relaxed.mutations.extend(look(&name, pattern, value.clone()));
-            }
-        }
-        relaxed
+    pub(super) fn mutations(&self) -> Vec<Arc<Mutation>> {
+        let given = self.basis.kind.mutations.iter().map(|it| Arc::new(self.mutation(it)));
+        // A look must not find by chance what is to be reached.
+        let looks = self.basis.looks.iter().filter(|(path, value, _)| !self.is_sought(path, value));
+        given.chain(looks.map(|it| it.2.clone())).collect()
     }
 
     /// A mutation without what no other mutation can bring about.
@@ -130,8 +128,7 @@ fn values(kind: &KindCatalog, pattern: &Pattern) -> BTreeSet<Value> {
             witness(guard, &mut values);
         }
     }
-    let rules = kind.schema.rules().filter(|rule| overlap(&rule.pattern, pattern));
-    for rule in rules {
+    for rule in overlapping(&kind.schema, pattern) {
         if let Type::Enum(all) = &rule.value_type {
             values.extend(all.iter().map(|value| value.as_str().into()));
         }
