@@ -14,6 +14,7 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
             format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         let delete = "kraken delete -k group default/web";
         shell.says(&format!("{label} protect=true; ! {delete} 2>&1"), "remove that label").await?;
+        shell.run(&format!("{label} protect-")).await?;
         let group = "kraken label group/default/web";
         shell
             .says(&format!("{group} protect=true a=b; ! {delete} 2>&1"), "web has the label")
@@ -22,9 +23,7 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
             .says(&format!("{group} protect-; kraken freeze @a=b; ! {delete} 2>&1"), "is frozen")
             .await?;
         shell.run("kraken thaw @a=b").await?;
-        shell
-            .says(&format!("{label} protect-; {delete}; {WAIT} --for deleted; {COUNT}"), "<0>")
-            .await
+        shell.says(&format!("{delete}; {WAIT} --for deleted; {COUNT}"), "<0>").await
     })
     .await
 }
