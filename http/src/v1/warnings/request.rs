@@ -1,7 +1,8 @@
-//! Commits a command and collects its warnings by comparing the store before and after it.
+//! Commits a command and collects its warnings, by repeating its admission on the store before it.
+//! A store that is read afterwards could have later writes too.
 //!
-//! That takes up to two more reads of the quorum. A write of one plain object is therefore
-//! previewed against this member's own state instead, and needs one only to confirm a warning.
+//! That takes one more read of the quorum. A write of one plain object is therefore previewed
+//! against this member's own state instead, and needs one only to confirm a warning.
 
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     fleet::Fleet,
     model::{
-        command::{Command, Op, Target},
-        id::{Revision, Uid},
+        command::{Command, Op, Outcome, Proposal, Target},
+        id::{Revision, Term, Uid},
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         resource::dropped_revocations,
+        security::{By, Proof},
         shared_values::PackedTxn,
         state::State,
         time::Millis,
@@ -69,18 +71,22 @@ async fn propose_and_compare(
         None => read(Consistency::Stale).await,
         current => current,
     };
+    let (by, at) = (Some(By::new("", Proof::Owner)), call.shared.api.clock.wall());
+    let copy = Proposal { request: None, by, author: String::new(), at, command: command.clone() };
     let command = match command {
         Command::Txn(txn) if txn.ops.len() > 1 => offload(move || PackedTxn::pack(txn)).await?,
         command => command,
     };
     let (done, guarded) = call.propose_warned(command).await?;
-    let after = match read(Consistency::Stale).await {
-        Some(store) if store.revision() >= done.revision => Some(store),
-        _ => read(Consistency::Linearizable).await,
-    };
     let (asker, state) = (Asker::of(call), call.shared.api.state.clone());
     let collect = move || {
-        let (before, after) = (before?, after?);
+        let before = before?;
+        let mut after = before.clone();
+        // Without a later revision, the write has changed nothing or is a repetition.
+        if done.revision > before.revision() {
+            let outcome = after.admit(done.revision, Term::default(), &copy).outcome;
+            matches!(outcome, Outcome::Applied { .. }).then_some(())?;
+        }
         let seen = || Handle::current().block_on(state.read(Fleet::all_dsc)).unwrap_or_default();
         let lost = scope.is_undo.then(|| originals::missing(asker, (&before, &after), &seen()));
         let unapplied = unapplied::revocations((&before, &after), seen);
