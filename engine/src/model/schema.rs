@@ -207,10 +207,6 @@ impl Schema {
         self.rules.get(head(path)).map_or_default(Vec::as_slice)
     }
 
-    pub(crate) fn rules_beside_mut(&mut self, path: &str) -> &mut [PathRule] {
-        self.rules.get_mut(head(path)).map_or_default(Vec::as_mut_slice)
-    }
-
     pub(crate) fn rules_mut(&mut self) -> impl Iterator<Item = &mut PathRule> {
         self.rules.values_mut().flatten()
     }

@@ -322,8 +322,7 @@ impl Compiler {
                 None => !is_workload(manifest),
             };
             for kind in self.kinds.values_mut().filter(|kind| is_meant(kind)) {
-                let rules = kind.schema.rules_beside_mut(pattern).iter_mut();
-                for rule in rules.filter(|r| r.pattern.as_str() == pattern) {
+                for rule in kind.schema.rules_mut().filter(|r| r.pattern.as_str() == pattern) {
                     rule.discovered = true;
                     declared = true;
                 }
