@@ -1,6 +1,7 @@
 //! One request, as handlers see it: its query, its headers, and ways to read and to propose.
 
 mod request_id;
+mod trial;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -8,12 +9,10 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use kraken_actors::quorum::{Consistency, read};
 use kraken_engine::{
-    decide::admission::{self, Observations},
-    fleet::Fleet,
     model::{
-        command::{Command, Outcome, Proposal, Refusal},
-        id::{Epoch, Revision, Term},
-        security::{Proof, Security, Verb, View},
+        command::{Command, Outcome, Proposal},
+        id::{Epoch, Revision},
+        security::{Security, Verb, View},
         span::Micros,
     },
     store::Store,
@@ -35,7 +34,7 @@ use super::{
 };
 use crate::{
     problem::Problem,
-    wire::{offload::offload, query::Query, tags::Tags},
+    wire::{query::Query, tags::Tags},
 };
 
 /// Names the last event that a browser got of a stream.
@@ -164,53 +163,6 @@ impl Call {
     /// What roles grant the caller.
     pub(crate) fn rights(&self, security: &Security) -> Result<Arc<View>, Problem> {
         self.caller.rights(security, self.shared.api.clock.wall())
-    }
-
-    /// Keeps out of the log who may write nothing at all, and counts what would be refused if
-    /// security were required.
-    async fn judge_first(&self, proposal: &Proposal) -> Result<(), Problem> {
-        let (security, by) = (self.shared.api.registrar.tls().registry(), &self.caller.by);
-        if by.proof == Proof::Owner {
-            return Ok(());
-        }
-        let (view, is_exempt) = (self.rights(&security)?, security.exempts(by));
-        let mut verbs = view.grants.iter().flat_map(|grant| &grant.rule.verbs);
-        let writes = verbs.any(|verb| !matches!(verb, Verb::Read | Verb::Audit | Verb::Plan));
-        if is_exempt && view.grants.is_empty() || !is_exempt && writes {
-            return Ok(());
-        }
-        // In a box, or the future of every write would have room for copies of the store.
-        Box::pin(self.try_out(proposal, is_exempt)).await
-    }
-
-    /// What the guards of admission read, as this member has it.
-    pub(crate) async fn observe(&self) -> Result<Observations, Problem> {
-        let api = &self.shared.api;
-        let members = api.quorum.status().members.into_iter().map(|it| it.name).collect();
-        Ok(Observations { seen: api.state.read_current(Fleet::all_dsc).await?, members })
-    }
-
-    /// Admits a proposal on a copy of the store, with the caller's rights.
-    pub(crate) async fn try_out(
-        &self,
-        proposal: &Proposal,
-        is_exempt: bool,
-    ) -> Result<(), Problem> {
-        let consistency = if is_exempt { Consistency::Stale } else { Consistency::Linearizable };
-        let store = self.read(consistency, Store::clone).await?;
-        let (mut store, proposal) =
-            (store.seen_by(self.rights(store.security())?), proposal.clone());
-        let next = Revision::new(store.revision().get() + 1);
-        let is_guarded = admission::is_guarded(&store, &proposal);
-        let observed = if is_guarded { self.observe().await? } else { Observations::default() };
-        let place = (next, Term::default());
-        let admit = move || admission::admit(&mut store, &observed, place, &proposal).outcome;
-        match offload(admit).await? {
-            Outcome::Refused(refusal) if !is_exempt => return Err(refusal.into()),
-            Outcome::Refused(Refusal::Forbidden(why)) => self.shared.tolerate(&self.caller, why),
-            _ => {}
-        }
-        Ok(())
     }
 
     async fn try_propose(&self, command: Command) -> Result<(Done, Vec<String>), Problem> {
