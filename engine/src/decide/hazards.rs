@@ -53,9 +53,14 @@ fn sets_adopts(op: &Op) -> bool {
     matches!(op, Op::Put { cfg, .. } | Op::Merge { set: cfg, .. } if cfg.get(ADOPTS).is_some())
 }
 
+fn sets_absent(op: &Op) -> bool {
+    let (Op::Put { cfg, .. } | Op::Merge { set: cfg, .. }) = op else { return false };
+    cfg.text(PRESENCE) == Some("ABSENT")
+}
+
 /// Whether only the result of an operation shows its hazards.
 fn shows_in_result(op: &Op) -> bool {
-    sets_address(op) || edits_retained(op) || adopts(op) || sets_adopts(op)
+    sets_address(op) || edits_retained(op) || adopts(op) || sets_adopts(op) || sets_absent(op)
 }
 
 /// The object whose labels an operation replaces or removes, if they can protect machines.
@@ -145,6 +150,7 @@ pub(super) fn find(
     doubt
         .filter(|_| !is_urgent)
         .or_else(surplus)
+        .or_else(|| changes.iter().find_map(|it| destroyed(store, it.before()?, it.object())))
         .or_else(|| adoption::mistake(facts, txn, (after, &changes), is_urgent))
         .or_else(|| changes.iter().find_map(|it| crowding_adoption(facts, after, it)))
         .or_else(|| shared_outlet([store, after], &changes))
@@ -173,6 +179,16 @@ fn keeps(facts: Facts<'_>, object: &Arc<Object>) -> Option<String> {
 fn protection(object: &Object) -> Option<String> {
     let text = || format!("{} has the label protect=true; remove that label first", object.key);
     object.is_protected().then(text)
+}
+
+/// `presence=ABSENT` destroys a machine as its deletion does.
+fn destroyed(store: &Store, old: &Object, new: &Object) -> Option<String> {
+    let is_absent = |it: &Object| it.cfg.text(PRESENCE) == Some("ABSENT");
+    (store.workload_kind(&old.key) == Some(MACHINE) && !is_absent(old) && is_absent(new))
+        .then_some(())?;
+    let group = old.owner.and_then(|it| store.object(it));
+    let nodes = store.owned_by(old.uid).filter(|it| it.key.is_node());
+    protection(old).or_else(|| group.into_iter().chain(nodes).find_map(|it| protection(it)))
 }
 
 /// Whether a node belongs to a machine that stays, which then gets a blank node in its place.

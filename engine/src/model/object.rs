@@ -137,6 +137,13 @@ impl Tenure {
     }
 }
 
+/// What the label `protect` says, if it is there. Every value but a clear no protects, so that a
+/// typo loses nothing.
+pub fn protection(labels: &Labels) -> Option<bool> {
+    let value = labels.iter().find(|it| it.0.as_str() == "protect")?.1;
+    Some(!["false", "no", "off", "0"].iter().any(|it| value.eq_ignore_ascii_case(it)))
+}
+
 impl Object {
     /// The same object with another Cfg.
     pub fn with_cfg(&self, cfg: State) -> Self {
@@ -170,7 +177,7 @@ impl Object {
 
     /// Whether it has the label `protect=true`, which keeps machines from being destroyed.
     pub fn is_protected(&self) -> bool {
-        self.label("protect") == Some("true")
+        protection(&self.labels) == Some(true)
     }
 
     /// The node that hosts the object and decides its own lane: a node itself, any other the one

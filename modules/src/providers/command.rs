@@ -8,8 +8,9 @@ use std::{
 };
 
 use kraken_actors::module::ObjectView;
-use kraken_engine::model::workload::{
-    SKIP_DRAIN, TEMPLATE_DIGEST, TOSCA, called, provider::OF_CLUSTERS,
+use kraken_engine::model::{
+    object::protection,
+    workload::{SKIP_DRAIN, TEMPLATE_DIGEST, TOSCA, called, provider::OF_CLUSTERS},
 };
 use kraken_os::process::PATH_DEFAULT;
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -131,8 +132,7 @@ async fn drained(machine: &ObjectView, printed: &[u8]) -> Result<Vec<String>, Fa
     let surplus: Surplus = serde_json::from_slice(printed)
         .map_err(|_| refused("surplus has printed no list of servers"))?;
     let (unchosen, name) = (surplus.first_candidates(), called(&machine.key));
-    let is_protected = machine.labels.iter().any(|it| it.0.as_str() == "protect" && it.1 == "true");
-    if !unchosen.is_empty() && is_protected {
+    if !unchosen.is_empty() && protection(&machine.labels) == Some(true) {
         return Err(refused("scaling down waits: its servers have the label protect=true"));
     }
     let [digest, template] = [TEMPLATE_DIGEST, TOSCA].map(|it| machine.cfg_text(it).unwrap_or(""));

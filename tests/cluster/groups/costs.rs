@@ -14,11 +14,17 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
             format!("kraken label machine/default/{}", fleet.find("machine", ".[0].name").await?);
         let delete = "kraken delete -k group default/web";
         shell.says(&format!("{label} protect=true; ! {delete} 2>&1"), "remove that label").await?;
+        let destroy = label.replace("label", "set") + " presence=ABSENT";
+        for value in ["true", "Yes", "ture"] {
+            let line = format!("{label} protect={value}; ! {destroy} 2>&1");
+            shell.says(&line, "remove that label").await?;
+        }
         shell.run(&format!("{label} protect-")).await?;
         let group = "kraken label group/default/web";
         shell
             .says(&format!("{group} protect=true a=b; ! {delete} 2>&1"), "web has the label")
             .await?;
+        shell.fails(&destroy, "web has the label").await?;
         shell
             .says(&format!("{group} protect-; kraken freeze @a=b; ! {delete} 2>&1"), "is frozen")
             .await?;

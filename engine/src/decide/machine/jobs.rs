@@ -76,7 +76,10 @@ fn destruction_hold(instance: &Instance, subject: Subject<'_>) -> Option<String>
     // The label may have come while the machine waited for its jobs.
     let group =
         subject.related.owner(machine).filter(|it| it.key.kind.as_str() == GROUP && !it.deleting);
-    if machine.deleting && group.is_some_and(Object::is_protected) {
+    if !machine.deleting && [Some(machine), group].into_iter().flatten().any(Object::is_protected) {
+        return Some("it or its group has the label protect=true".to_owned());
+    }
+    if group.is_some_and(Object::is_protected) {
         let remedy = "remove that label, or keep the machine: delete it with --force and adopt it";
         return Some(format!("its group has the label protect=true; {remedy}"));
     }

@@ -8,7 +8,7 @@ use super::{Fault, fault};
 use crate::{
     model::{
         id::Name,
-        object::{HOST_PATH, Labels, Object, ObjectRef},
+        object::{HOST_PATH, Labels, Object, ObjectRef, protection},
         path::Path,
         state::State,
         workload::{
@@ -130,7 +130,7 @@ impl Template {
 pub fn is_undrainable(machine: &Object) -> bool {
     machine.cfg.get(crate::model::workload::ADOPTS).is_some()
         && joins(&machine.cfg)
-        && machine.label("protect") != Some("false")
+        && protection(&machine.labels) != Some(false)
 }
 
 /// Whether a machine joins as a node. That is settled when it is created, too.
