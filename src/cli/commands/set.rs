@@ -2,7 +2,7 @@
 //! another kind.
 
 use kraken_client::{Client, WriteQuery};
-use kraken_engine::model::{path::Path, value::Value};
+use kraken_engine::model::path::Path;
 use kraken_types::view::write::Written;
 use serde_json::{Map, Value as Json};
 
@@ -53,7 +53,7 @@ pub(crate) struct Args {
 struct Change {
     path: Path,
     /// As it was typed, or a list; `None` unsets it.
-    value: Option<Value>,
+    value: Option<Json>,
     /// What was typed, where its quotes are not part of the value.
     quoted: Option<String>,
 }
@@ -80,11 +80,9 @@ impl std::str::FromStr for Change {
 
 /// A value as people type it: JSON where it is a list or a quoted text, else the text, of which the
 /// server knows the type.
-fn read_value(text: &str) -> Value {
-    let is_json = text.starts_with(['[', '"']);
-    let json = is_json.then(|| serde_json::from_str::<Json>(text).ok()).flatten();
-    let value = json.and_then(|json| kraken_types::json::from_json(&json).ok());
-    value.unwrap_or_else(|| text.into())
+fn read_value(text: &str) -> Json {
+    let json = text.starts_with(['[', '"']).then(|| serde_json::from_str(text).ok());
+    json.flatten().unwrap_or_else(|| text.into())
 }
 
 impl Change {
@@ -166,8 +164,7 @@ fn merge_patch(changes: &[Change]) -> Result<Json, Failure> {
             })?;
         }
         let name = path.segments().last().unwrap_or_default().to_owned();
-        let json = value.as_ref().map_or(Json::Null, kraken_types::json::to_json);
-        if here.insert(name, json).is_some() {
+        if here.insert(name, value.clone().unwrap_or_default()).is_some() {
             return Err(Failure::usage(format!("{path} is given twice")));
         }
     }
@@ -226,6 +223,12 @@ mod tests {
         }
         let kept = patch(&[r#"motd="\"hello\"""#]).unwrap();
         assert_eq!(kept, json!({ "motd": "\"hello\"" }));
+    }
+
+    #[test]
+    fn a_list_of_maps_stays_a_list() {
+        let expected = json!({ "vars": { "users": [{ "name": "ann" }] } });
+        assert_eq!(patch(&[r#"vars/users=[{"name": "ann"}]"#]), Ok(expected));
     }
 
     #[test]
