@@ -23,7 +23,7 @@ use kraken_engine::{
     },
     store::Store,
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 const MAGIC: &[u8; 8] = b"KRAKNBAK";
 const VERSION_WITHOUT_BLOBS: u32 = 1;
@@ -172,8 +172,7 @@ pub(crate) fn write(
     let header = rmp_serde::to_vec_named(header).map_err(io::Error::other)?;
     blocks.write_all(&header)?;
     blocks.end_block()?;
-    let mut serializer = rmp_serde::Serializer::new(&mut blocks).with_struct_map();
-    store.serialize(&mut serializer).map_err(io::Error::other)?;
+    store.encode(&mut blocks)?;
     if let Some((from, list)) = blobs {
         rmp_serde::encode::write_named(&mut blocks, list).map_err(io::Error::other)?;
         for blob in list {
@@ -260,8 +259,9 @@ pub(crate) fn read(
     let first = source.block()?.ok_or_else(|| damaged("it has no header".to_owned()))?;
     let header = rmp_serde::from_slice(&first).map_err(|error| damaged(error.to_string()))?;
     let mut body = Body { source, block: Bytes::new(), ended: false, failed: None };
-    let store = body.decode()?;
-    let blobs: Vec<BackupBlob> = if version == VERSION { body.decode()? } else { Vec::new() };
+    let store = body.decode(Store::decode)?;
+    let blobs: Vec<BackupBlob> =
+        if version == VERSION { body.decode(|it| rmp_serde::from_slice(it))? } else { Vec::new() };
     for blob in &blobs {
         body.read_blob(blob, into)?;
     }
@@ -269,6 +269,18 @@ pub(crate) fn read(
         return Err(body.damaged("data follows its end".to_owned()));
     }
     Ok((header, store, body.source.offset))
+}
+
+/// Keeps all bytes that are read through it.
+struct Recorded<R> {
+    from: R,
+    bytes: Vec<u8>,
+}
+
+impl<R: Read> Read for Recorded<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.from.read(into).inspect(|count| self.bytes.extend_from_slice(&into[..*count]))
+    }
 }
 
 struct Source<R> {
@@ -336,9 +348,14 @@ impl<R: Read> Body<R> {
     }
 
     /// The next value.
-    fn decode<T: DeserializeOwned>(&mut self) -> Result<T, BackupError> {
-        let mut limited = self.by_ref().take(BACKUP_BYTES_MAX);
-        let value = rmp_serde::from_read(&mut limited).map_err(|error| match limited.limit() {
+    fn decode<T>(
+        &mut self,
+        decode: fn(&[u8]) -> Result<T, rmp_serde::decode::Error>,
+    ) -> Result<T, BackupError> {
+        // Only reading a value shows where it ends.
+        let mut read = Recorded { from: self.by_ref().take(BACKUP_BYTES_MAX), bytes: Vec::new() };
+        let value = rmp_serde::from_read(&mut read).and_then(|IgnoredAny| decode(&read.bytes));
+        let value = value.map_err(|error| match read.from.limit() {
             0 => format!("its Cfg is over {BACKUP_BYTES_MAX} bytes"),
             _ => error.to_string(),
         });

@@ -84,12 +84,14 @@ impl Proposed {
     /// Encodes a proposal.
     #[cfg(test)]
     pub(crate) fn encode(proposal: Proposal) -> Result<Self, rmp_serde::encode::Error> {
-        Ok(Self::new(crate::codec::encode(&proposal)?, proposal))
+        let mut bytes = Vec::new();
+        proposal.encode(&mut bytes)?;
+        Ok(Self::new(bytes.into(), proposal))
     }
 
     /// Decodes a proposal and keeps its bytes.
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, rmp_serde::decode::Error> {
-        let proposal = Arc::new(rmp_serde::from_slice(&bytes)?);
+        let proposal = Arc::new(Proposal::decode(&bytes)?);
         Ok(Self { bytes, proposal })
     }
 

@@ -19,7 +19,7 @@ use crate::{
         command::{Command, Op, Outcome, Proposal, Refusal, Txn},
         dsc::Dsc,
         id::{Name, Revision, Term, Uid},
-        security::{By, Proof},
+        security::Proof,
         time::Millis,
     },
     store::{Applied, Change, HALT_PATH, Store},
@@ -115,9 +115,7 @@ pub fn rehearse(
     at: Millis,
 ) -> Applied {
     let next = Revision::new(copy.revision().get().saturating_add(1));
-    let by = Some(By::new("", Proof::Owner));
-    let proposal = Proposal { request: None, by, author: String::new(), at, command };
-    admit(copy, observed, (next, Term::default()), &proposal)
+    admit(copy, observed, (next, Term::default()), &Proposal::trial(command, at))
 }
 
 /// A member shuts itself down at its temperature limit without asking the leader, so the quorum

@@ -3,7 +3,7 @@
 mod intent;
 mod refusal;
 
-use std::sync::Arc;
+use std::{io::Write, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use crate::model::{
     object::{Labels, ObjectRef, OnDelete},
     path::Path,
     program::Declarations,
-    security::{By, Operation},
+    security::{By, Operation, Proof},
     selector::Selector,
     shared_values::PackedTxn,
     staging::Advance,
@@ -46,6 +46,25 @@ pub struct Proposal {
     /// Who asks, as a member has verified. Roles are held against it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<By>,
+}
+
+// These are not generic, so that the program has the large code of the encoding only once.
+impl Proposal {
+    /// Writes it as named MessagePack.
+    pub fn encode(&self, out: &mut dyn Write) -> Result<(), rmp_serde::encode::Error> {
+        rmp_serde::encode::write_named(out, self)
+    }
+
+    /// Reads what [`encode`](Self::encode) has written.
+    pub fn decode(bytes: &[u8]) -> Result<Self, rmp_serde::decode::Error> {
+        rmp_serde::from_slice(bytes)
+    }
+
+    /// A command with the permissions of the store that admits it, to try it on a copy.
+    pub fn trial(command: Command, at: Millis) -> Self {
+        let by = Some(By::new("", Proof::Owner));
+        Self { request: None, by, author: String::new(), at, command }
+    }
 }
 
 /// As what the author of a write starts that the engine makes by itself.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io::{self, BufWriter, Write},
     sync::Arc,
 };
 
@@ -108,6 +109,21 @@ struct Writing<'a> {
     staging: &'a Staging,
     #[serde(skip_serializing_if = "SharedValues::is_empty")]
     values: SharedValues,
+}
+
+// These are not generic, so that the program has the large code of the encoding only once.
+impl Store {
+    /// Writes it as named MessagePack.
+    pub fn encode(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = BufWriter::new(out);
+        rmp_serde::encode::write_named(&mut out, self).map_err(io::Error::other)?;
+        out.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
+    }
+
+    /// Reads what [`encode`](Self::encode) has written.
+    pub fn decode(bytes: &[u8]) -> Result<Self, rmp_serde::decode::Error> {
+        rmp_serde::from_slice(bytes)
+    }
 }
 
 impl Serialize for Store {

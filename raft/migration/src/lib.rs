@@ -12,7 +12,10 @@ mod replay;
 use std::path::Path;
 
 use kraken_engine::{
-    model::id::{Revision, Term},
+    model::{
+        command::Proposal,
+        id::{Revision, Term},
+    },
     store::{Effect, Store},
 };
 use kraken_raft::{Converter, Reading, StartError};
@@ -42,7 +45,7 @@ impl Converter for Migration {
     }
 
     fn convert(&mut self, index: Revision, term: Term, entry: &[u8]) -> Result<Effect, String> {
-        let proposal = rmp_serde::from_slice(entry).map_err(|error| error.to_string())?;
+        let proposal = Proposal::decode(entry).map_err(|error| error.to_string())?;
         self.0.as_mut().ok_or("the snapshot was not read")?.next(index, term, &proposal)
     }
 }

@@ -138,8 +138,7 @@ impl Pauses {
 pub(crate) fn prepare(mut proposal: Proposal) -> Result<Proposed, ProposeError> {
     proposal.request.get_or_insert_with(entropy::request);
     let mut buffer = CappedBuffer { kept: Vec::with_capacity(1_024), bytes: 0 };
-    rmp_serde::encode::write_named(&mut buffer, &proposal)
-        .map_err(|error| ProposeError::Codec { why: error.to_string() })?;
+    proposal.encode(&mut buffer).map_err(|error| ProposeError::Codec { why: error.to_string() })?;
     match buffer.bytes {
         bytes if bytes > PROPOSAL_BYTES_MAX => Err(ProposeError::TooLarge { bytes }),
         _ => Ok(Proposed::new(buffer.kept.into(), proposal)),

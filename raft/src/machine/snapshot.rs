@@ -16,7 +16,6 @@ use std::{
 
 use bytes::Buf;
 use kraken_engine::store::Store;
-use serde::Serialize;
 
 use crate::{background::Turns, disk::Disk, types::SnapshotMeta};
 
@@ -195,8 +194,7 @@ impl Snapshots {
         out.write_all(&self.cluster.to_le_bytes())?;
         out.write_all(&length.to_le_bytes())?;
         out.write_all(&meta)?;
-        let mut serializer = rmp_serde::Serializer::new(out).with_struct_map();
-        store.serialize(&mut serializer).map_err(io::Error::other)
+        store.encode(out)
     }
 
     /// Reads and checks a snapshot.
@@ -224,7 +222,7 @@ impl Snapshots {
         let (meta, store) =
             rest.split_at_checked(length).ok_or_else(|| invalid("it is too short".to_owned()))?;
         let meta = rmp_serde::from_slice(meta).map_err(|error| invalid(error.to_string()))?;
-        let store = rmp_serde::from_slice(store).map_err(|error| invalid(error.to_string()))?;
+        let store = Store::decode(store).map_err(|error| invalid(error.to_string()))?;
         Ok((meta, store))
     }
 

@@ -9,7 +9,6 @@ use crate::{
         id::{Revision, Term},
         manifest::SetBy,
         object::{Object, ObjectRef, OnDelete},
-        security::{By, Proof},
         state::State,
         time::Millis,
         workload::{CLUSTER, TOSCA, is_managed},
@@ -79,8 +78,7 @@ pub fn rolled_back(past: &Past, store: &Store, wanted: impl Fn(&Object) -> bool)
     if txn.ops.is_empty() {
         return Some(after);
     }
-    let (by, command) = (Some(By::new("", Proof::Owner)), Command::Txn(txn));
-    let proposal = Proposal { request: None, by, author: String::new(), at: Millis::ZERO, command };
+    let proposal = Proposal::trial(Command::Txn(txn), Millis::ZERO);
     let next = Revision::new(store.revision().get().saturating_add(1));
     let outcome = after.admit(next, Term::default(), &proposal).outcome;
     (!matches!(outcome, Outcome::Refused(_))).then_some(after)

@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{
-        command::{Command, Condition, Op, Precondition, Proposal, Target, Txn},
+        command::{Command, Condition, Op, Precondition, Target, Txn},
         id::Name,
         object::{Object, ObjectRef},
         security::Operation,
@@ -178,9 +178,7 @@ impl Request<'_> {
         let ops = targets.map(|target| Op::Merge { target, set: set.clone(), unset: Vec::new() });
         let readdress = Txn { ops: ops.collect(), ..Txn::default() };
         // A write that is refused must not replace the credentials of a provider.
-        let (by, command) = (Some(self.call.caller.by.clone()), Command::Txn(readdress.clone()));
-        let trial = Proposal { request: None, by, author: String::new(), at: now, command };
-        Box::pin(self.call.try_out(&trial, false)).await?;
+        Box::pin(self.call.try_first(Command::Txn(readdress.clone()))).await?;
         for (provider, _) in clouds {
             let name =
                 Name::new(provider.cfg.text("/secret").unwrap_or_default()).map_err(invalid)?;
@@ -225,10 +223,7 @@ impl Request<'_> {
             note: None,
         });
         // A write that is refused must not replace the credentials of a provider.
-        let by = Some(self.call.caller.by.clone());
-        let trial =
-            Proposal { request: None, by, author: String::new(), at, command: command.clone() };
-        Box::pin(self.call.try_out(&trial, false)).await?;
+        Box::pin(self.call.try_first(command.clone())).await?;
         self.set_secret(&secret.0, &secret.1).await?;
         self.call.propose(command).await?;
         let written = |store: &Store| show_cloud(store.find(&key)?);

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     model::{
-        command::{Command, Condition, Op, Precondition, Proposal, Refusal, Targets, Txn},
+        command::{Command, Condition, Op, Precondition, Refusal, Targets, Txn},
         id::Name,
         workload::{APPLICATION, CLUSTER},
     },
@@ -78,9 +78,7 @@ pub(super) async fn put(
     judge(&call, |sense| sense.faults(&txn)).await?;
     if let Some((name, text)) = &secret {
         // A write that is refused must not replace the credentials of a cluster.
-        let (by, command) = (Some(call.caller.by.clone()), Command::Txn(txn.clone()));
-        let trial = Proposal { request: None, by, author: String::new(), at: now, command };
-        Box::pin(call.try_out(&trial, false)).await?;
+        Box::pin(call.try_first(Command::Txn(txn.clone()))).await?;
         call.shared.api.registrar.set_secret(&call.caller.by, name, text.as_bytes()).await?;
     }
     call.propose(Command::Txn(txn)).await?;

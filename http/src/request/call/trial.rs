@@ -5,7 +5,7 @@ use kraken_engine::{
     decide::admission::{self, Observations},
     fleet::Fleet,
     model::{
-        command::{Outcome, Proposal, Refusal},
+        command::{Command, Outcome, Proposal, Refusal},
         id::{Revision, Term},
         security::{Proof, Verb},
     },
@@ -40,12 +40,13 @@ impl Call {
         Ok(Observations { seen: api.state.read_current(Fleet::all_dsc).await?, members })
     }
 
+    /// Fails if the quorum would refuse a command now.
+    pub(crate) async fn try_first(&self, command: Command) -> Result<(), Problem> {
+        self.try_out(&Proposal::trial(command, self.shared.api.clock.wall()), false).await
+    }
+
     /// Admits a proposal on a copy of the store, with the caller's rights.
-    pub(crate) async fn try_out(
-        &self,
-        proposal: &Proposal,
-        is_exempt: bool,
-    ) -> Result<(), Problem> {
+    async fn try_out(&self, proposal: &Proposal, is_exempt: bool) -> Result<(), Problem> {
         let consistency = if is_exempt { Consistency::Stale } else { Consistency::Linearizable };
         let store = self.read(consistency, Store::clone).await?;
         let (mut store, proposal) =

@@ -14,7 +14,6 @@ use kraken_engine::{
         id::{Revision, Term, Uid},
         object::{Labels, Object, ObjectRef, OnDelete, Tenure},
         resource::dropped_revocations,
-        security::{By, Proof},
         shared_values::PackedTxn,
         state::State,
         time::Millis,
@@ -71,8 +70,7 @@ async fn propose_and_compare(
         None => read(Consistency::Stale).await,
         current => current,
     };
-    let (by, at) = (Some(By::new("", Proof::Owner)), call.shared.api.clock.wall());
-    let copy = Proposal { request: None, by, author: String::new(), at, command: command.clone() };
+    let copy = Proposal::trial(command.clone(), call.shared.api.clock.wall());
     let command = match command {
         Command::Txn(txn) if txn.ops.len() > 1 => offload(move || PackedTxn::pack(txn)).await?,
         command => command,
