@@ -5,11 +5,13 @@
 use super::{Event, Place, World, recorder};
 use crate::invariants::What;
 use kraken_engine::{
+    decide::admission::{self, Observations},
     fleet::{node::reconciler::opened, update::CfgUpdate},
     model::{
         attempt::Attempted,
         command::{Command, Outcome, Proposal},
         id::{AttemptId, Revision, Term},
+        security::{By, Proof},
         time::Millis,
     },
     store::{
@@ -88,9 +90,17 @@ impl World {
     /// Appends an entry: it is on a majority of disks now.
     pub(super) fn commit(&mut self, command: Command, acknowledge: bool) -> Applied {
         let (at, term) = (Millis::new(self.now), self.quorum.term);
-        let proposal = Proposal { request: None, by: None, author: "ann".to_owned(), at, command };
+        // Guards judge only the writes of people.
+        let by = acknowledge.then(|| By::new("ann", Proof::Owner));
+        let proposal = Proposal { request: None, by, author: "ann".to_owned(), at, command };
         let next = index(self.quorum.log.len() + 1);
-        let Prepared { effect, applied, .. } = self.quorum.store.prepare(next, term, &proposal);
+        let leader =
+            self.quorum.leader.filter(|_| admission::is_guarded(&self.quorum.store, &proposal));
+        let seen = leader.map_or_default(|it| self.sites[it].node.fleet.all_dsc());
+        let observed = Observations { seen, ..Observations::default() };
+        let admit = |store: &mut Store| admission::admit(store, &observed, (next, term), &proposal);
+        let Prepared { effect, applied, .. } =
+            self.quorum.store.prepare_with(next, term, &proposal, admit);
         self.quorum.log.push((term, effect));
         let revision = self.quorum.store.revision();
         for change in &applied.changes {
