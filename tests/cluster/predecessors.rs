@@ -83,6 +83,27 @@ async fn krakes_client_runs_its_quickstart_and_a_running_krake_is_taken_over() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn krakes_api_does_not_delete_a_protected_application() -> Result<()> {
+    let listen = ports::free()?;
+    let shape = Shape { more: format!("[krake]\nlisten = \"{listen}\"\n"), ..Shape::of(1, 0) };
+    let cluster = TestCluster::start(KRAKEN, &shape).await?;
+    cluster.require_security().await?;
+    let shell = cluster.shell()?;
+    let application = "{kind: application, name: shop, labels: {protect: 'true'}, \
+        cfg: {tasks: {web: {command: sleep, args: ['600']}}}}";
+    shell.run(&format!("echo \"{application}\" | kraken apply -f -")).await?;
+    let token = shell.run("kraken token create --for program --role admin").await?;
+    let delete = format!(
+        "curl -sS -X DELETE -H 'Authorization: Bearer {token}' \
+         https://{listen}/kubernetes/namespaces/default/applications/shop"
+    );
+    shell.says(&delete, "has the label protect=true").await?;
+    shell.run(&format!("kraken label application/default/shop protect-; {delete}")).await?;
+    shell.run("kraken wait -k application default/shop --for deleted --timeout 2m").await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "run .ci/run long predecessors"]
 async fn clusters_are_registered_created_and_deleted_while_leaders_die() -> Result<()> {
     let Some(programs) = kube::programs()? else { return Ok(()) };
