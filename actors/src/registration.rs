@@ -58,6 +58,7 @@ impl Registration<'_> {
                 cfg: State::new(),
             }],
             note: Some(inherit::REGISTRATION_NOTE.to_owned()),
+            ..Txn::default()
         };
         let command = Command::Txn(txn);
         let proposal = Proposal {

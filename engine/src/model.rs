@@ -6,6 +6,7 @@ pub mod attempt;
 pub mod batch;
 pub mod blob;
 pub mod boot;
+pub mod checkout;
 pub mod command;
 pub mod confirmation;
 pub mod data;

@@ -10,6 +10,7 @@ mod access;
 mod admission;
 mod bring;
 mod check;
+mod checkouts;
 mod commit;
 mod declare;
 mod effect;
@@ -61,6 +62,7 @@ pub use self::{
 use self::{keys::Keys, part::Part, requests::Requests};
 use crate::{
     model::{
+        checkout::Repository,
         command::{Intent, Outcome, RequestId},
         dense::DenseMap,
         id::{AttemptId, ClusterId, Epoch, Name, Revision, Uid},
@@ -106,6 +108,7 @@ pub struct Store {
     packages: Part<programs::Packages>,
     profiles: Part<profiles::Profiles>,
     staging: Part<staging::Staging>,
+    repositories: Part<BTreeMap<String, Repository>>,
     /// Whose rights hold for reads and writes; none in the store that is replicated.
     view: Option<Arc<View>>,
 }
@@ -194,6 +197,7 @@ impl Default for Store {
             packages: Part::default(),
             profiles: Part::default(),
             staging: Part::default(),
+            repositories: Part::default(),
             view: None,
         }
     }

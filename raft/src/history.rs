@@ -98,9 +98,8 @@ impl Reading {
     pub fn each(&self, mut see: impl FnMut(Record) -> ControlFlow<()>) -> Result<(), HistoryError> {
         for part in &self.parts {
             let wanted = |record: Record| {
-                // An empty record only marks up to where the history was durable.
-                let is_mark = record.changes.is_empty() && record.note.is_none();
-                if is_mark { ControlFlow::Continue(()) } else { see(record) }
+                // What changes nothing only marks up to where the history was durable.
+                if record.changes.is_empty() { ControlFlow::Continue(()) } else { see(record) }
             };
             if part.each(self.after, wanted).map_err(HistoryError::Read)?.is_break() {
                 break;
@@ -164,7 +163,7 @@ impl History {
 
     /// Remembers a write. Waits where the disk does not keep up.
     pub(crate) fn write(&self, commit: &Arc<Commit>) {
-        if commit.is_recorded() {
+        if !commit.changes.is_empty() {
             self.ask(Job::Write(Arc::clone(commit)));
         }
     }

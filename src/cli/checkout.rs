@@ -1,73 +1,37 @@
-//! The git commit from which manifests are applied, as it is recorded in the note of a write.
+//! The git checkout from which manifests are applied, and whether it is complete and current.
 
 use std::{
     collections::BTreeSet,
-    env, fmt, fs,
+    env, fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     time::{Duration, UNIX_EPOCH},
 };
 
 use kraken_client::{Client, Error};
+use kraken_engine::model::{
+    checkout::{self, Source},
+    time::Millis,
+};
 use kraken_identity::fingerprint;
 use kraken_manifest::folder::Bundle;
-use kraken_types::view::RevisionItem;
+use kraken_types::view::{AppliedCommit, RepositoryView};
 
 use crate::{
     exit::{Exit, Failure},
     terminal::{console::Console, printable::printable},
 };
 
-/// How many of the latest writes are searched for a commit.
-const WRITES_SEARCHED: usize = 1_000;
-/// Most commits that a checkout is compared with.
-const COMMITS_CHECKED: usize = 8;
 /// Digits of a commit that are recorded.
 const COMMIT_DIGITS: usize = 12;
 /// Characters of a repository's name that are recorded.
 const NAME_CHARS_MAX: usize = 48;
 
-/// What a note says after the commit if a file was named, and not a folder.
-const PARTIAL: &str = " in part";
-/// The same if the checkout differed from the commit.
-const MODIFIED: &str = " with uncommitted changes";
-
-/// A commit, written as `git site@1a2b3c4d5e6f of 2027-01-04T08:15:00Z`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Commit {
-    repository: String,
-    id: String,
-    /// In UTC, so that times compare as strings.
-    time: String,
-}
-
-impl fmt::Display for Commit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "git {}@{} of {}", self.repository, self.id, self.time)
-    }
-}
-
-impl Commit {
-    /// The commit at the start of a note. Anyone who may write can choose a note, so only
-    /// hexadecimal digits are passed on to git.
-    fn read(note: &str) -> Option<Self> {
-        let (repository, rest) = note.strip_prefix("git ")?.split_once('@')?;
-        let (id, rest) = rest.split_once(" of ")?;
-        let time = rest.get(..20).filter(|it| humantime::parse_rfc3339(it).is_ok())?;
-        let is_id = id.len() == COMMIT_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
-        is_id.then(|| Self { repository: repository.into(), id: id.into(), time: time.into() })
-    }
-}
-
 /// The checkout that has the manifests.
 pub(super) struct Checkout {
     folder: PathBuf,
-    head: Commit,
-    /// Tells its uncommitted changes from those of other checkouts.
-    id: String,
-    is_modified: bool,
-    /// Whether only single files of it are applied.
-    is_partial: bool,
+    repository: String,
+    source: Source,
 }
 
 fn git(folder: &Path, arguments: &[&str]) -> Option<Output> {
@@ -139,8 +103,7 @@ pub(super) async fn require_readable(named: &[PathBuf], client: &Client) -> Resu
     else {
         return Ok(());
     };
-    let writes = client.revisions(WRITES_SEARCHED).await?;
-    if !writes.items.iter().any(|it| it.note.as_deref().and_then(Commit::read).is_some()) {
+    if client.repositories().await?.items.is_empty() {
         return Ok(());
     }
     let why = format!(
@@ -152,11 +115,6 @@ pub(super) async fn require_readable(named: &[PathBuf], client: &Client) -> Resu
         "nothing was changed; install git, see safe.directory in `git help config`, or add \
          --allow-stale to apply it as it is",
     ))
-}
-
-/// The note of a write without what the user has written.
-fn marks(write: &RevisionItem) -> &str {
-    write.note.iter().find_map(|it| it.split(": ").next()).unwrap_or_default()
 }
 
 impl Checkout {
@@ -178,17 +136,12 @@ impl Checkout {
         (!tracked.stdout.is_empty()).then_some(())?;
         let head = git_text(folder, &["log", "-1", "--no-show-signature", "--format=%H %ct"])?;
         let (id, seconds) = head.split_once(' ')?;
-        let time = UNIX_EPOCH + Duration::from_secs(seconds.parse::<u32>().ok()?.into());
+        let committed = Millis::new(u64::from(seconds.parse::<u32>().ok()?) * 1_000);
         let remotes = git_text(folder, &["remote"])?;
         let remote = remotes.lines().find(|it| *it == "origin").or(remotes.lines().next());
         let url = |name| git_text(folder, &["config", "--get", &format!("remote.{name}.url")]);
         let shared = ["rev-parse", "--path-format=absolute", "--git-common-dir"];
         let origin = remote.and_then(url).or_else(|| git_text(folder, &shared))?;
-        let head = Commit {
-            repository: repository_name(&origin),
-            id: id.get(..COMMIT_DIGITS)?.to_owned(),
-            time: humantime::format_rfc3339_seconds(time).to_string(),
-        };
         // A manifest may take its sources from anywhere in the checkout.
         let changes =
             |scope: &[&str]| git_text(folder, &[&["status", "--porcelain"], scope].concat());
@@ -196,25 +149,37 @@ impl Checkout {
             || path.is_dir() && !changes(&["--", "."])?.is_empty();
         let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let place = host + &git_text(folder, &["rev-parse", "--show-toplevel"])?;
-        let id = fingerprint(place.as_bytes()).short();
-        Some(Self { folder: folder.to_owned(), head, id, is_modified, is_partial: !path.is_dir() })
+        let source = Source {
+            commit: id.get(..COMMIT_DIGITS)?.to_owned(),
+            committed,
+            is_partial: !path.is_dir(),
+            modified_in: is_modified.then(|| fingerprint(place.as_bytes()).short()),
+        };
+        Some(Self { folder: folder.to_owned(), repository: repository_name(&origin), source })
     }
 
-    /// The note of a write: the commit, then what the user has written.
+    /// The note of a write: `git site@1a2b3c4d5e6f of 2027-01-04T08:15:00Z`, then the user's text.
     pub(super) fn note(&self, typed: Option<&str>) -> String {
-        let partial = if self.is_partial { PARTIAL } else { "" };
-        let modified = if self.is_modified { self.own_changes() } else { String::new() };
+        let Source { commit, committed, is_partial, modified_in } = &self.source;
+        let time = UNIX_EPOCH + Duration::from_millis(committed.get());
+        let time = humantime::format_rfc3339_seconds(time);
+        let partial = if *is_partial { " in part" } else { "" };
+        let modified = modified_in
+            .as_ref()
+            .map_or_default(|id| format!(" with uncommitted changes in checkout {id}"));
         let typed = typed.map_or_default(|it| format!(": {it}"));
-        format!("{}{partial}{modified}{typed}", self.head)
+        format!("git {}@{commit} of {time}{partial}{modified}{typed}", self.repository)
     }
 
-    fn own_changes(&self) -> String {
-        format!("{MODIFIED} in checkout {}", self.id)
+    /// The checkout for a write that follows this version of the repository's record, or any.
+    pub(super) fn for_write(&self, follows: Option<u64>) -> checkout::Checkout {
+        let (repository, source) = (self.repository.clone(), self.source.clone());
+        checkout::Checkout { repository, source, follows }
     }
 
     /// Whether HEAD contains a commit; `None` if the checkout cannot tell.
     fn contains(&self, id: &str) -> Option<bool> {
-        let is_ancestor = git(&self.folder, &["merge-base", "--is-ancestor", id, "HEAD"])?;
+        let is_ancestor = git(&self.folder, &["merge-base", "--is-ancestor", "--", id, "HEAD"])?;
         let is_shallow = git_text(&self.folder, &["rev-parse", "--is-shallow-repository"])?;
         match (is_ancestor.status.code()?, is_shallow.as_str()) {
             (0, _) => Some(true),
@@ -226,100 +191,54 @@ impl Checkout {
 
     /// Warns if the checkout is stale, for a plan.
     pub(super) async fn warn_if_stale(&self, client: &Client, console: &Console) {
-        if let Some(why) = self.applies(client).await.ok().and_then(|it| self.lacks_commit(&it)) {
+        if let Some(why) = self.record(client).await.ok().and_then(|it| self.staleness(&it)) {
             console.warning_printer()(&format!("{why}, so run `git pull` first"));
         }
     }
 
-    /// Refuses a stale checkout.
-    pub(super) async fn require_current(&self, client: &Client) -> Result<(), Failure> {
-        let Some(why) = self.lacks_commit(&self.applies(client).await?) else { return Ok(()) };
+    /// Refuses a stale checkout. Returns the version of the record that it was compared with.
+    pub(super) async fn require_current(&self, client: &Client) -> Result<u64, Failure> {
+        let record = self.record(client).await?;
+        let Some(why) = self.staleness(&record) else { return Ok(record.version) };
         Err(Failure::new(Exit::Refused, why).hint(
-            "nothing was changed; run `git pull` first, or add --allow-stale to apply it as it is",
+            "nothing was changed; run `git pull` first, once its author has pushed that change, or \
+             add --allow-stale to apply the checkout as it is",
         ))
     }
 
-    /// Records the commit of an apply that has changed nothing, unless the history ends with it.
-    /// Such a commit may hold what was set by hand, which older checkouts must not undo.
-    pub(super) async fn record(&self, typed: Option<&str>, client: &Client) -> Result<(), Error> {
-        let is_head = |(write, commit): &(RevisionItem, Commit)| {
-            commit.id == self.head.id && !marks(write).contains(MODIFIED)
-        };
-        if !self.is_modified && !self.applies(client).await?.first().is_some_and(is_head) {
-            client.txn(&serde_json::json!({ "note": self.note(typed) })).await?;
-        }
-        Ok(())
+    async fn record(&self, client: &Client) -> Result<RepositoryView, Error> {
+        let (all, name) = (client.repositories().await?.items, self.repository.to_lowercase());
+        Ok(all.into_iter().find(|it| it.name == name).unwrap_or_default())
     }
 
-    /// The writes that came from this repository, the latest first.
-    async fn applies(&self, client: &Client) -> Result<Vec<(RevisionItem, Commit)>, Error> {
-        let writes = client.revisions(WRITES_SEARCHED).await?.items.into_iter();
-        let commits = writes.filter_map(|it| {
-            let commit = Commit::read(it.note.as_ref()?)?;
-            commit.repository.eq_ignore_ascii_case(&self.head.repository).then_some((it, commit))
-        });
-        Ok(commits.collect())
+    /// Says what the checkout lacks of the applied commits, if anything.
+    fn staleness(&self, record: &RepositoryView) -> Option<String> {
+        record.applies.iter().find_map(|applied| {
+            Some(format!(
+                "this checkout does not contain {}, which {} applied at {}; applying it may undo \
+                 that change",
+                self.lacks(applied)?,
+                printable(&applied.author),
+                applied.time
+            ))
+        })
     }
 
-    /// Says so if the checkout lacks the commit from which a folder of its repository was last
-    /// applied, or one from which a file was applied since.
-    fn lacks_commit(&self, applies: &[(RevisionItem, Commit)]) -> Option<String> {
-        let mut seen = BTreeSet::new();
-        for (write, applied) in applies {
-            let marks = marks(write);
-            if seen.insert(applied.id.clone())
-                && let Some(lacking) = self.lacks(applied, marks)
-            {
-                return Some(format!(
-                    "this checkout does not contain {lacking}, which {} applied in revision {}; \
-                     applying it may undo that change",
-                    printable(&write.author),
-                    write.revision
-                ));
-            }
-            if !marks.contains(PARTIAL) || seen.len() == COMMITS_CHECKED {
-                break;
-            }
+    fn lacks(&self, applied: &AppliedCommit) -> Option<String> {
+        let (id, own) = (&applied.commit, &self.source);
+        let has_other_changes =
+            applied.modified_in.is_some() && applied.modified_in != own.modified_in;
+        if has_other_changes && *id == own.commit {
+            return Some(format!("the uncommitted changes to commit {id}"));
         }
-        None
-    }
-
-    /// What the checkout lacks of an applied commit, in words.
-    fn lacks(&self, applied: &Commit, marks: &str) -> Option<String> {
-        let are_own = self.is_modified && marks.contains(&self.own_changes());
-        if marks.contains(MODIFIED) && !are_own && applied.id == self.head.id {
-            return Some(format!("the uncommitted changes to commit {}", applied.id));
-        }
-        let is_contained = self.contains(&applied.id).unwrap_or(applied.time <= self.head.time);
-        (!is_contained).then(|| format!("commit {}", applied.id))
+        let is_contained = self.contains(id).unwrap_or(applied.committed_ms <= own.committed.get());
+        (!is_contained).then(|| format!("commit {id}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_note_is_read_back_and_no_other_text_is_taken_for_a_commit() {
-        let (id, time) = ("1a2b3c4d5e6f".to_owned(), "2027-01-04T08:15:00Z".to_owned());
-        let head = Commit { repository: "site".to_owned(), id, time };
-        let checkout = Checkout {
-            folder: PathBuf::new(),
-            head: head.clone(),
-            id: "3fa2c1d0".to_owned(),
-            is_modified: true,
-            is_partial: false,
-        };
-        assert_eq!(Commit::read(&checkout.note(Some("ask bob@example.org"))), Some(head));
-        for note in [
-            "git site@--upload=xyz of 2027-01-04T08:15:00Z",
-            "git site@1a2b3c4d5e6f of yesterday, or so I think",
-            "git site@1a2b3c4d5e6f of 2027-01-04T08:15:00é",
-            "git is down",
-        ] {
-            assert_eq!(Commit::read(note), None, "{note}");
-        }
-    }
 
     #[test]
     fn every_address_of_a_repository_gives_its_name_without_credentials() {

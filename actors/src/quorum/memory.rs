@@ -130,7 +130,7 @@ impl MemoryQuorum {
         if let Ok(Some(commit)) = commit
             && commit.revision > before
         {
-            if commit.is_recorded() {
+            if !commit.changes.is_empty() {
                 lock(&self.history).1.push(Record::of(&commit));
             }
             // Without watchers nobody has to know.

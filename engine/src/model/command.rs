@@ -13,6 +13,7 @@ pub use self::{
 };
 use super::workload::Steer;
 use crate::model::{
+    checkout::Checkout,
     id::{AttemptId, ClusterId, Name, Revision, Term, Uid},
     manifest::Manifest,
     object::{Labels, ObjectRef, OnDelete},
@@ -239,14 +240,12 @@ pub struct Txn {
     pub ops: Vec<Op>,
     /// A word to those who read the history.
     pub note: Option<String>,
+    /// The git checkout that it is applied from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkout: Option<Box<Checkout>>,
 }
 
 impl Txn {
-    /// Whether it has nothing but a note. The history records that as a write without changes.
-    pub fn is_note(&self) -> bool {
-        self.note.is_some() && self.ops.is_empty() && self.preconditions.is_empty()
-    }
-
     /// Whether it skips the stages of rollouts.
     pub fn is_urgent(&self) -> bool {
         self.ops.first() == Some(&Op::Now)

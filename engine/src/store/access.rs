@@ -16,7 +16,7 @@ pub(super) use self::paths::names_secret;
 pub use self::{paths::may_open, profiles::HALT_PATH};
 use super::{Freeze, Scope, Store, freeze::scopes, history::Record, restore::NEEDS_ADMIN};
 use crate::model::{
-    command::{Command, Op, Proposal, Refusal, Targets, Txn},
+    command::{Command, Op, Proposal, Refusal, Targets},
     id::{Name, Uid},
     object::{Object, ObjectRef},
     security::{Mode, Security, Verb, View},
@@ -123,14 +123,6 @@ impl Store {
                 Ok(Some(view))
             }
         }
-    }
-
-    /// Whether a transaction is only a note for the history, by someone who may write.
-    pub(super) fn takes_note(&self, txn: &Txn) -> bool {
-        let writes = |view: &Arc<View>| {
-            view.grants.iter().any(|grant| grant.rule.verbs.contains(&Verb::Update))
-        };
-        txn.is_note() && self.view.as_ref().is_none_or(writes)
     }
 
     /// Refuses a command that who looks may not give. Transactions are judged by what they change.

@@ -11,7 +11,7 @@ use super::{
     txn::{self, Decided},
 };
 use crate::model::{
-    command::{Command, Outcome, Proposal, Refusal},
+    command::{Command, Outcome, Proposal, Refusal, Txn},
     id::{ClusterId, Revision, Term, Uid},
     object::Object,
 };
@@ -165,8 +165,8 @@ impl Store {
                 self.level = self.level.max(*level);
                 Ok(self.applied(self.revision, Vec::new()))
             }
-            Command::Txn(txn) => self.transact(index, proposal, txn),
-            Command::Packed(packed) => self.transact(index, proposal, &packed.unpack()),
+            Command::Txn(txn) => self.execute_txn(index, proposal, txn),
+            Command::Packed(packed) => self.execute_txn(index, proposal, &packed.unpack()),
             Command::Advance(advance) => Ok(self.advance(index, advance)),
             Command::Pause { policy, is_paused } => {
                 self.pause((index, proposal.at), policy, *is_paused)
@@ -221,6 +221,20 @@ impl Store {
                 Ok(self.applied(index, changes))
             }
         }
+    }
+
+    fn execute_txn(
+        &mut self,
+        index: Revision,
+        proposal: &Proposal,
+        txn: &Txn,
+    ) -> Result<Applied, Refusal> {
+        txn.checkout.iter().try_for_each(|it| self.check_checkout(it))?;
+        let applied = self.transact(index, proposal, txn)?;
+        if let Some(checkout) = &txn.checkout {
+            self.record_checkout(index, proposal, checkout);
+        }
+        Ok(applied)
     }
 
     /// The revision moves only if an object has changed.

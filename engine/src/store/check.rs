@@ -82,6 +82,7 @@ impl Store {
                 || self.manifests == other.manifests)
             && (&self.freezes, &self.intents) == (&other.freezes, &other.intents)
             && (&self.security, &self.packages) == (&other.security, &other.packages)
+            && self.repositories == other.repositories
             && self.rules.counts_as(&other.rules)
             && (profiles.is_shared_with(&other.profiles)
                 || digest(&**profiles) == digest(&*other.profiles))

@@ -29,10 +29,3 @@ pub struct Commit {
     /// The whole store was replaced by a snapshot: what came before is void, read everything anew.
     pub reset: bool,
 }
-
-impl Commit {
-    /// Whether the history keeps it: it changes objects, or is a note.
-    pub fn is_recorded(&self) -> bool {
-        !self.changes.is_empty() || self.note.is_some()
-    }
-}

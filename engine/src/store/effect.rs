@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     model::{
-        command::{Command, Intent, Outcome, Proposal, Refusal, RequestId, Txn},
+        command::{Command, Intent, Outcome, Proposal, Refusal, RequestId},
         id::{ClusterId, Epoch, Revision, Term, Uid},
         manifest::Manifest,
         object::Object,
@@ -98,7 +98,7 @@ pub enum ApplyError {
 patch_whole!(ClusterId, Epoch, Manifest, Vec<Freeze>, Intent);
 patch_fields!(Store = Store::new(), {
     cluster, level, epoch, shares_revisions, first_ordinal, manifests, added, freezes, intents,
-    rules, security, packages, profiles, staging,
+    rules, security, packages, profiles, staging, repositories,
 }, skip { revision, sequence, objects, keys, owned, catalog, requests, view });
 
 patch_whole!(Arc<Anchors>, Arc<serde_bytes::ByteBuf>, Fingerprint, Arc<Identity>, NodeKey);
@@ -110,8 +110,7 @@ patch_fields!(Security = Security::default(), {
 patch_shared!(Security);
 
 impl Author {
-    fn of(proposal: &Proposal, applied: &Applied, has_revision: bool) -> Option<Self> {
-        let is_note = has_revision && proposal.command.txn().is_some_and(Txn::is_note);
+    fn of(proposal: &Proposal, applied: &Applied) -> Option<Self> {
         let is_silent = matches!(applied.outcome, Outcome::Refused(_))
             || matches!(
                 proposal.command,
@@ -124,7 +123,7 @@ impl Author {
         (!is_silent || !applied.changes.is_empty()).then(|| Self {
             name: proposal.author.clone(),
             by: proposal.by.as_ref().map(|by| by.subject.clone()),
-            note: proposal.command.note().filter(|_| is_note || !applied.changes.is_empty()),
+            note: proposal.command.note(),
             undone: Undone::of(&proposal.command),
         })
     }
@@ -162,7 +161,7 @@ impl Effect {
         if proposal.request.as_ref().is_none_or(|it| !after.requests.contains(it))
             && applied.outcome != Outcome::Refused(Refusal::RequestReused)
         {
-            effect.author = Author::of(proposal, applied, after.revision == index);
+            effect.author = Author::of(proposal, applied);
             effect.answer = proposal.request.clone().map(|it| (it, applied.outcome.with(&[])));
         }
         effect

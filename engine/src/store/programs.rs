@@ -175,7 +175,7 @@ impl Store {
         if self.packages.is_empty() || !txn.ops.iter().any(chooses) {
             let changes = txn::apply(self, index, at, by, txn)?;
             // An undo may end a rollout without changing an object.
-            return Ok(if proposal.command.undo().is_some() || self.takes_note(txn) {
+            return Ok(if proposal.command.undo().is_some() {
                 self.applied(index, changes)
             } else {
                 self.applied_if_changed(index, changes)

@@ -1,6 +1,7 @@
 //! Tests of the store.
 
 mod access;
+mod checkouts;
 mod copies;
 mod declare;
 mod effects;

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     model::{
+        checkout::Repository,
         command::{Intent, RequestId},
         dense::DenseMap,
         id::{AttemptId, ClusterId, Epoch, Revision, Uid},
@@ -69,6 +70,8 @@ pub(super) struct Stored {
     profiles: Profiles,
     #[serde(default)]
     staging: Staging,
+    #[serde(default)]
+    repositories: BTreeMap<String, Repository>,
     /// The large values of `objects`.
     #[serde(default)]
     values: SharedValues,
@@ -107,6 +110,8 @@ struct Writing<'a> {
     #[serde(skip_serializing_if = "Profiles::is_empty")]
     profiles: &'a Profiles,
     staging: &'a Staging,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    repositories: &'a BTreeMap<String, Repository>,
     #[serde(skip_serializing_if = "SharedValues::is_empty")]
     values: SharedValues,
 }
@@ -155,6 +160,7 @@ impl Serialize for Store {
             packages: &self.packages,
             profiles: &self.profiles,
             staging: &self.staging,
+            repositories: &self.repositories,
             values,
         };
         writing.serialize(serializer)
@@ -229,6 +235,7 @@ impl TryFrom<Stored> for Store {
             packages: stored.packages.into(),
             profiles: stored.profiles.into(),
             staging: stored.staging.into(),
+            repositories: stored.repositories.into(),
             view: None,
         };
         store.restore_policies(stored.ledger);

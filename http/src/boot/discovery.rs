@@ -159,7 +159,7 @@ fn forget<'a>(all: impl IntoIterator<Item = &'a Arc<Object>>, why: &str) -> Txn 
         (Precondition { object: object.clone(), is }, Op::Delete { object, force: true })
     };
     let (preconditions, ops) = all.into_iter().map(one).unzip();
-    Txn { preconditions, ops, note: Some(why.to_owned()) }
+    Txn { preconditions, ops, note: Some(why.to_owned()), ..Txn::default() }
 }
 
 fn put(object: ObjectRef, is: Condition, cfg: State) -> Txn {
@@ -167,6 +167,7 @@ fn put(object: ObjectRef, is: Condition, cfg: State) -> Txn {
         preconditions: vec![Precondition { object: object.clone(), is }],
         ops: vec![Op::Put { object, labels: None, owner: None, cfg }],
         note: Some("discovered".to_owned()),
+        ..Txn::default()
     }
 }
 

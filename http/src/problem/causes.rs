@@ -15,6 +15,9 @@ impl From<Refusal> for Problem {
             Refusal::NoSuchUid(uid) => Self::NoSuchObject(format!("object with uid {uid}")),
             Refusal::Exists(keys) => Self::Exists(keys.iter().map(ToString::to_string).collect()),
             Refusal::Precondition { .. } => Self::PreconditionFailed(text),
+            Refusal::Overtaken { .. } => {
+                Self::PreconditionFailed(format!("{text}; pull it, and apply again"))
+            }
             Refusal::Invalid { object, path, why } => {
                 let object = Some(object.to_string());
                 Self::Invalid(vec![Fault { object, ..Fault::at(path, why) }])

@@ -236,6 +236,7 @@ async fn ask_all(contract: &mut Contract, fixture: &Fixture) {
         ("GET /v1/events", none.clone(), 200),
         ("GET /v1/revisions?limit=2", none.clone(), 200),
         ("GET /v1/revisions/4", none.clone(), 200),
+        ("GET /v1/repositories", none.clone(), 200),
         ("GET /v1/diff?from=3", none.clone(), 200),
         ("POST /v1/rollback?dryRun=plan", json!({ "to": 3, "all": true }), 200),
         ("POST /v1/rollback", json!({ "to": 3, "names": "n1" }), 200),

@@ -173,7 +173,7 @@ fn tag(operation: &Operation, path: &str) -> &'static str {
         (At::Path(_), Some("security" | "login" | "whoami" | "can" | "audit")) => "security",
         (At::Path(_), Some("cluster")) => "cluster",
         (At::Path(_), Some("modules" | "graph" | "schema")) => "declarations",
-        (At::Path(_), Some("revisions" | "diff" | "rollback")) => "past",
+        (At::Path(_), Some("revisions" | "diff" | "rollback" | "repositories")) => "past",
         (At::Path(_), Some("watch" | "events")) => "streams",
         (At::Path(_), Some("debug") | None) => "process",
         (At::Path(_), Some(_)) => "many",

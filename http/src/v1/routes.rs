@@ -4,6 +4,7 @@
 
 mod apply;
 mod blobs;
+mod checkouts;
 mod cluster;
 mod console;
 mod debug;
@@ -53,6 +54,7 @@ use warp::{
 
 pub(crate) use self::{
     apply::judge,
+    checkouts::CHECKOUT_TEXT_BYTES_MAX,
     cluster::{JoinBody, LeaderBody, PromoteBody},
     events::EVENTS_PAGE_MAX,
     handlers::{Found, Handlers},
@@ -90,6 +92,7 @@ pub(crate) fn handlers() -> Handlers {
         watch::routes,
         operations::routes,
         history::routes,
+        checkouts::routes,
         graph::routes,
         modules::routes,
         images::routes,

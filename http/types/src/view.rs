@@ -5,6 +5,7 @@ mod event;
 mod history;
 pub mod machines;
 pub mod plan;
+mod repository;
 mod rest;
 pub mod security;
 pub mod site;
@@ -41,6 +42,7 @@ pub use self::{
         AlterationView, BlameView, DeedView, DiffView, HistoryView, LabelChange, ObjectDiff,
         RevisionItem, RevisionList, RevisionView, TurnView, VersionView,
     },
+    repository::{AppliedCommit, RepositoryList, RepositoryView},
     rest::{BegunView, FreezeView, HealthView, LeaderView, MembershipView, ModuleView, ReadyView},
     why::{
         BlockedView, ChangeView, DifferenceView, LanesView, OtherDeclarationsView, PlanView,

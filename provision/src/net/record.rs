@@ -152,6 +152,7 @@ fn write(node: &Object, record: Option<&Object>, values: Vec<(&str, Value)>, not
             },
         ],
         note: Some(note.to_owned()),
+        ..Txn::default()
     }
 }
 

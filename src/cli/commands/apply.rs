@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use kraken_client::{ApplyQuery, Client, Error, WriteQuery};
+use kraken_client::{ApplyQuery, Client, Error};
 use kraken_manifest::state_file;
 use kraken_types::view::{
     plan::{DryRun, Kind},
@@ -84,12 +84,14 @@ impl Args {
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
         how.note.clone_from(&self.note);
-        let checkout = Checkout::of(&self.file, console);
-        if let Some(checkout) = &checkout {
+        if let Some(checkout) = Checkout::of(&self.file, console) {
             if self.plan {
                 checkout.warn_if_stale(client, console).await;
-            } else if !self.allow_stale {
-                checkout.require_current(client).await?;
+            } else if self.allow_stale {
+                how.checkout = Some(checkout.for_write(None));
+            } else {
+                let version = checkout.require_current(client).await?;
+                how.checkout = Some(checkout.for_write(Some(version)));
             }
             how.note = Some(checkout.note(self.note.as_deref()));
         } else if !self.plan && !self.allow_stale {
@@ -100,26 +102,19 @@ impl Args {
             return plan::show(plans, Output::default(), "kraken apply -f FILE", console, named)
                 .await;
         }
-        let changed = if self.parts {
-            Self::in_parts(&manifests, how.note, client, console).await?
-        } else {
-            self.at_once(&manifests, how, client, console).await?
-        };
-        if let Some(checkout) = checkout.filter(|_| changed == 0) {
-            // There are no stages to skip.
-            checkout.record(self.note.as_deref(), &client.urgent(false)).await?;
+        if self.parts {
+            return Self::in_parts(&manifests, &how, client, console).await;
         }
-        Ok(())
+        self.at_once(&manifests, how, client, console).await
     }
 
-    /// Returns how many objects have changed.
     async fn at_once(
         &self,
         manifests: &Manifests,
         mut how: ApplyQuery,
         client: &Client,
         console: &Console,
-    ) -> Result<usize, Failure> {
+    ) -> Result<(), Failure> {
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         if how.prune {
             let plan =
@@ -135,30 +130,28 @@ impl Args {
         let versions = manifests.versions(client).await;
         let written = client.apply_set(text, &how).await.map_err(named)?;
         versions.iter().try_for_each(|line| console.print(line))?;
-        console.print(told(&written)).map(|()| written.changed)
+        console.print(told(&written))
     }
 
     async fn in_parts(
         manifests: &Manifests,
-        note: Option<String>,
+        how: &ApplyQuery,
         client: &Client,
         console: &Console,
-    ) -> Result<usize, Failure> {
+    ) -> Result<(), Failure> {
         let parts = state_file::parts(&manifests.bundle.text);
         let parts = parts.map_err(|why| manifests.within(Failure::usage(why)))?;
         manifests.upload(client, console).await?;
-        let (of, how) = (parts.len(), WriteQuery { note, ..WriteQuery::default() });
-        let mut changed = 0;
+        let of = parts.len();
         for (number, part) in (1..).zip(parts) {
             let named = |error: Error| {
                 let failure = manifests.within(error.into());
                 failure.hint(format!("{} of {of} parts are written; the rest is not", number - 1))
             };
-            let written = client.apply(part, &how).await.map_err(named)?;
+            let written = client.apply_set(&part, how).await.map_err(named)?;
             console.print(told(&written))?;
-            changed += written.changed;
         }
-        Ok(changed)
+        Ok(())
     }
 }
 

@@ -1,7 +1,10 @@
 //! Applying from git, and a role that may only plan.
 
 use anyhow::Result;
-use kraken_testkit::cluster::{Shape, TestCluster};
+use kraken_testkit::{
+    cluster::{Shape, TestCluster},
+    shell::Shell,
+};
 
 use crate::KRAKEN;
 
@@ -59,12 +62,11 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     shell.fails("kraken apply -f old-shallow", "not contain the uncommitted changes").await?;
     shell.run("sed -i s/5/6/ old/p.yaml; kraken apply -f old").await?;
     shell.run("sed -i s/6/5/ old/p.yaml; kraken apply -f old").await?;
-    // A commit that only records an urgent fix changes nothing, and is recorded once.
+    // A commit that only records an urgent fix changes nothing, and counts all the same.
     shell.run("kraken apply -f new; kraken label m1 a=b; kraken apply -f new").await?;
     shell.run("kraken set profile/p node/vars/v=3").await?;
+    let before = shell.run(last).await?;
     shell.says("kraken apply -f site --now", "nothing to change").await?;
-    let (before, fix) = (shell.run(last).await?, shell.run("git -C site rev-parse HEAD").await?);
-    assert!(before.contains(&fix[..12]), "{before}");
     shell.says("kraken apply -f site", "nothing to change").await?;
     assert_eq!(shell.run(last).await?, before);
     shell.says("kraken plan -f new", "run `git pull` first").await?;
@@ -80,6 +82,47 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
     shell.run("cp old/p.yaml .; kraken apply -f p.yaml --note plain").await?;
     assert!(!shell.run("kraken history -o wide --limit 1").await?.contains("git "));
     cluster.pass()
+}
+
+/// Two colleagues commit on top of the same commit, and apply at the same time.
+const RACE: &str = r#"git clone -q site a; git clone -q site b
+for who in a b; do
+  echo "{kind: profile, name: p, cfg: {node: {vars: {v: $who}}}}" > $who/p.yaml
+  git -C $who -c user.name=a -c user.email=a@example.org commit -qam $who
+done
+for round in 1 2 3; do
+  kraken apply -f site --allow-stale >/dev/null
+  rm -f *.won
+  for who in a b; do { kraken apply -f $who >/dev/null 2>&1 && touch $who.won; } & done; wait
+  ls *.won | wc -l
+done | xargs"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_applied_commit_holds_against_narrow_roles_viewers_and_races() -> Result<()> {
+    let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
+    cluster.require_security().await?;
+    let owner = cluster.shell()?;
+    owner.run(CHECKOUTS).await?;
+    owner.run("kraken apply -f old; kraken set profile/p node/vars/v=2").await?;
+    owner.says("kraken apply -f new", "nothing to change").await?;
+    owner.run("kraken role set narrow --verbs read,create,update --kinds profile").await?;
+    let narrow = with_role(&cluster, "narrow").await?;
+    narrow.fails("kraken apply -f old", "run `git pull` first").await?;
+    // Whoever cannot write cannot record a commit either.
+    let viewer = with_role(&cluster, "viewer").await?;
+    viewer.run("cp new/p.yaml old; kraken apply -f old --allow-stale || true").await?;
+    narrow.fails("kraken apply -f old", "not contain commit").await?;
+    narrow.says("kraken apply -f new", "nothing to change").await?;
+    assert_eq!(owner.run(RACE).await?, "1 1 1");
+    cluster.pass()
+}
+
+async fn with_role(cluster: &TestCluster, role: &str) -> Result<Shell> {
+    let owner = cluster.shell()?;
+    let token = owner.run(&format!("kraken token create --for program --role {role}")).await?;
+    let server = cluster.url("m1")?.replace("http:", "https:");
+    let ca = cluster.data("m1")?.join("identity/ca.pem");
+    Ok(owner.with("KRAKEN_TOKEN", token).with("KRAKEN_SERVER", server).with("KRAKEN_CA", ca))
 }
 
 const SUBMODULES: &str = r#"git() {
@@ -123,14 +166,8 @@ async fn a_role_that_may_only_plan_changes_nothing_and_reads_no_file() -> Result
     owner.fails("kraken role set planner --verbs plan", "plan needs read").await?;
     owner.run("kraken role set planner --verbs read,plan").await?;
     owner.says("kraken plan -f p.yaml", "-hush").await?;
-    let with_role = async |role: &str| -> Result<_> {
-        let token = owner.run(&format!("kraken token create --for program --role {role}")).await?;
-        let server = cluster.url("m1")?.replace("http:", "https:");
-        let ca = cluster.data("m1")?.join("identity/ca.pem");
-        Ok(owner.with("KRAKEN_TOKEN", token).with("KRAKEN_SERVER", server).with("KRAKEN_CA", ca))
-    };
-    with_role("viewer").await?.fails("kraken plan -f p.yaml", "may not").await?;
-    let ci = with_role("planner").await?;
+    with_role(&cluster, "viewer").await?.fails("kraken plan -f p.yaml", "may not").await?;
+    let ci = with_role(&cluster, "planner").await?;
     let plan = ci.run("kraken plan -f p.yaml").await?;
     assert!(plan.contains("create profile/p") && plan.contains("node/m1"), "{plan}");
     assert!(!plan.contains("hush"), "{plan}");

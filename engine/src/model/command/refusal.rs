@@ -124,6 +124,14 @@ pub enum Refusal {
     /// Another request has used the same id.
     #[error("the request id was used for a different request")]
     RequestReused,
+    /// Another commit of the repository was applied after the client had checked its own.
+    #[error("nothing was written, because {author} has just applied commit {commit}")]
+    Overtaken {
+        /// Who applied it.
+        author: String,
+        /// That commit.
+        commit: String,
+    },
 }
 
 /// An object that a declaration does not fit.

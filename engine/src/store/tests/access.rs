@@ -209,7 +209,7 @@ mod properties {
         (vec(holds, 0..2), vec(op, 1..3)).prop_map(|(preconditions, ops)| Txn {
             preconditions,
             ops,
-            note: None,
+            ..Txn::default()
         })
     }
 

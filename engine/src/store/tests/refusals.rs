@@ -39,6 +39,7 @@ fn variant(refusal: &Refusal) -> &'static str {
         | Refusal::NoSuchThing(_) => "of security",
         // The tests of the leader's admission come upon these.
         Refusal::Hazard(_) | Refusal::ImageChanged(_) | Refusal::RequestReused => "of guards",
+        Refusal::Overtaken { .. } => "of checkouts",
     }
 }
 

@@ -125,7 +125,7 @@ fn preconditions_are_of_the_store_before_the_operations() {
     let holding = |is: Condition| Txn {
         preconditions: vec![Precondition { object: node("n1"), is }],
         ops: vec![],
-        note: None,
+        ..Txn::default()
     };
     let value = |value: Option<&str>| Condition::Value(path("/note"), value.map(Into::into));
     for (is, why) in [
@@ -154,7 +154,7 @@ fn all_that_exists_already_is_named_at_once() {
     let absent = |object: &str| Precondition { object: node(object), is: Condition::Absent };
     let preconditions = ["n1", "n2", "n3"].map(absent).to_vec();
     let ops = vec![Fleet::put("n2", &[])];
-    let refused = fleet.try_command(Command::Txn(Txn { preconditions, ops, note: None }));
+    let refused = fleet.try_command(Command::Txn(Txn { preconditions, ops, ..Txn::default() }));
     assert_eq!(refused.unwrap_err().to_string(), "already exists: node n1, node n3");
 }
 

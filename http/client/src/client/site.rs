@@ -3,7 +3,9 @@
 use std::{marker::PhantomData, time::Duration};
 
 use hyper::Method;
+use kraken_engine::model::checkout::Checkout;
 use kraken_types::view::{
+    RepositoryList,
     machines::{SerialData, SerialOpen},
     site::{ContentView, DriftView, ProbeView, RunBody, RunLine, SavedView},
     write::Written,
@@ -11,7 +13,7 @@ use kraken_types::view::{
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::{Call, Client, Error, Plans, TargetsQuery, encode, follow::Lines, typed::YAML};
+use super::{Call, Client, Error, Plans, TargetsQuery, encode, follow::Lines, typed::YAML, url};
 use crate::client::Settings;
 
 /// How manifests are applied.
@@ -30,23 +32,34 @@ pub struct ApplyQuery {
     pub expect: Option<u64>,
     /// A note for the history.
     pub note: Option<String>,
+    /// The git checkout that has the manifests.
+    pub checkout: Option<Checkout>,
 }
 
 impl ApplyQuery {
     fn call(&self, manifests: &str, is_dry: bool) -> Call {
-        let flags = [
-            ("prune=true", self.prune),
-            ("delete=true", self.delete),
-            ("force=true", self.force),
-            ("dryRun=plan", is_dry),
+        let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+        let mut parameters = vec![
+            ("prune", flag(self.prune)),
+            ("delete", flag(self.delete)),
+            ("force", flag(self.force)),
+            ("dryRun", is_dry.then(|| "plan".to_owned())),
+            ("set", self.set.clone()),
+            ("expect", self.expect.filter(|_| !is_dry).map(|it| it.to_string())),
+            ("note", self.note.clone()),
         ];
-        let mut query: Vec<String> =
-            flags.into_iter().filter(|it| it.1).map(|it| it.0.to_owned()).collect();
-        query.extend(self.set.as_deref().map(|set| format!("set={}", encode(set))));
-        query.extend(self.expect.filter(|_| !is_dry).map(|revision| format!("expect={revision}")));
-        query.extend(self.note.as_deref().map(|note| format!("note={}", encode(note))));
-        let path = format!("/v1/apply?{}", query.join("&"));
-        Call::new(Method::POST, path.trim_end_matches('?')).body(YAML, manifests.to_owned())
+        if let Some(Checkout { repository, source, follows }) = self.checkout.clone() {
+            parameters.extend([
+                ("repository", Some(repository)),
+                ("commit", Some(source.commit)),
+                ("committedMs", Some(source.committed.get().to_string())),
+                ("partial", flag(source.is_partial)),
+                ("modifiedIn", source.modified_in),
+                ("follows", follows.map(|it| it.to_string())),
+            ]);
+        }
+        let path = format!("/v1/apply{}", url::query(&parameters));
+        Call::new(Method::POST, path).body(YAML, manifests.to_owned())
     }
 }
 
@@ -119,6 +132,11 @@ impl Client {
     /// What [`apply_set`](Self::apply_set) would do.
     pub async fn plan_set(&self, manifests: &str, how: &ApplyQuery) -> Result<Plans, Error> {
         self.plans(how.call(manifests, true)).await
+    }
+
+    /// The git commits from which manifests were last applied.
+    pub async fn repositories(&self) -> Result<RepositoryList, Error> {
+        self.raw_get("/v1/repositories").await?.json()
     }
 
     /// Runs a command on nodes. The request goes to one member, once.

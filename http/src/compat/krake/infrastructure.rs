@@ -220,7 +220,7 @@ impl Request<'_> {
         let command = Command::Txn(Txn {
             preconditions: vec![Precondition { object: key.clone(), is }],
             ops: vec![Op::Put { object: key.clone(), labels: Some(labels), owner: None, cfg }],
-            note: None,
+            ..Txn::default()
         });
         // A write that is refused must not replace the credentials of a provider.
         Box::pin(self.call.try_first(command.clone())).await?;

@@ -73,7 +73,7 @@ pub(super) async fn put(
     let txn = Txn {
         preconditions: vec![Precondition { object: key.clone(), is }],
         ops: vec![Op::Put { object: key.clone(), labels: Some(labels), owner: None, cfg }],
-        note: None,
+        ..Txn::default()
     };
     judge(&call, |sense| sense.faults(&txn)).await?;
     if let Some((name, text)) = &secret {

@@ -200,7 +200,7 @@ fn changed(
         }
         nodes.push(object.key.name.clone());
     }
-    let txn = Txn { preconditions: Vec::new(), ops, note: Some(NOTE.to_owned()) };
+    let txn = Txn { ops, note: Some(NOTE.to_owned()), ..Txn::default() };
     Ok(Write { txn, nodes, is_list })
 }
 
@@ -281,7 +281,11 @@ fn created(store: &Store, told: &[Submitted], is_list: bool) -> Result<Write, Pr
     if !there.is_empty() {
         return Err(Problem::Exists(there));
     }
-    Ok(Write { txn: Txn { preconditions, ops, note: Some(NOTE.to_owned()) }, nodes, is_list })
+    Ok(Write {
+        txn: Txn { preconditions, ops, note: Some(NOTE.to_owned()), ..Txn::default() },
+        nodes,
+        is_list,
+    })
 }
 
 /// What a new node is called: as it is told, else by its id.
@@ -331,7 +335,7 @@ async fn remove(id: Option<String>, call: Call, body: Bytes) -> Result<Response,
     check_guests(&before, object)?;
     let shown = scene.show(object);
     let ops = vec![Op::Delete { object: object.key.clone(), force: true }];
-    let txn = Txn { preconditions: Vec::new(), ops, note: Some(NOTE.to_owned()) };
+    let txn = Txn { ops, note: Some(NOTE.to_owned()), ..Txn::default() };
     let done = call.propose(Command::Txn(txn)).await?;
     Ok(with_revision(json(&shown)?, done.revision))
 }
@@ -340,7 +344,7 @@ async fn remove(id: Option<String>, call: Call, body: Bytes) -> Result<Response,
 /// be refused: carried out on a copy of the store.
 fn check_guests(store: &Store, object: &Object) -> Result<(), Problem> {
     let ops = vec![Op::Delete { object: object.key.clone(), force: false }];
-    let txn = Txn { preconditions: Vec::new(), ops, note: None };
+    let txn = Txn { ops, ..Txn::default() };
     let proposal = Proposal {
         request: None,
         by: Some(By::engine(&object.key.name)),

@@ -54,7 +54,7 @@ impl Need {
             | ("roles" | "bindings" | "issuers", "put" | "delete")
             | ("keys", "revoke" | "reset" | "accept" | "revokeUser") => Self::Login,
             ("graph", "")
-            | ("schema" | "images", _)
+            | ("schema" | "images" | "repositories", _)
             | ("modules", "list" | "get")
             | ("cluster", "show") => Self::AnyRole,
             ("metrics", _) | ("graph", "check") => Self::All(Verb::Read),

@@ -11,7 +11,8 @@ use crate::{
     v1::{
         fields::FIELDS_BYTES_MAX,
         routes::{
-            AUDIT_ENTRIES_MAX, EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX, LIST_ITEMS_MAX, NOTE_BYTES_MAX,
+            AUDIT_ENTRIES_MAX, CHECKOUT_TEXT_BYTES_MAX, EVENTS_PAGE_MAX, HISTORY_ITEMS_MAX,
+            LIST_ITEMS_MAX, NOTE_BYTES_MAX,
         },
     },
 };
@@ -217,6 +218,29 @@ pub(super) const NODES_OF: Parameter = Parameter::query(
 );
 pub(super) const NOTE: Parameter =
     Parameter::query("note", Form::Short(NOTE_BYTES_MAX), "A message to record in the history.");
+const CHECKOUT_TEXT: Form = Form::Short(CHECKOUT_TEXT_BYTES_MAX);
+pub(super) const REPOSITORY: Parameter = Parameter::query(
+    "repository",
+    CHECKOUT_TEXT,
+    "Records the git commit of the manifests under this name. It needs `commit` and `committedMs`.",
+);
+pub(super) const COMMIT: Parameter =
+    Parameter::query("commit", CHECKOUT_TEXT, "The hexadecimal id of that commit.");
+pub(super) const COMMITTED: Parameter =
+    Parameter::query("committedMs", Form::Number, "Its time in milliseconds since the Unix epoch.");
+pub(super) const PARTIAL: Parameter =
+    Parameter::query("partial", Form::Flag, "The manifests are single files of that commit.");
+pub(super) const MODIFIED_IN: Parameter = Parameter::query(
+    "modifiedIn",
+    CHECKOUT_TEXT,
+    "An id of the checkout, if it has uncommitted changes.",
+);
+pub(super) const FOLLOWS: Parameter = Parameter::query(
+    "follows",
+    Form::Number,
+    "The write is refused with 412 if another commit was applied since this `version` of the \
+     repository, which is 0 before its first apply.",
+);
 pub(super) const FORCE: Parameter =
     Parameter::query("force", Form::Flag, "Removes at once; only what it owns is cleaned up.");
 pub(super) const SET: Parameter =

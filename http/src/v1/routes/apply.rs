@@ -28,6 +28,7 @@ use warp::{http::StatusCode, reply::Response};
 
 use self::sets::SetOptions;
 use super::{
+    checkouts,
     handlers::Handlers,
     modules::{declare, vet},
     objects::puts_within,
@@ -46,6 +47,7 @@ pub(super) fn routes(handlers: &mut Handlers) {
 async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let mut options = WriteOptions::of_many(&mut call).await?;
     let sets = SetOptions::take(&mut call.query)?;
+    let checkout = checkouts::take(&mut call.query)?;
     std::mem::take(&mut call.query).done()?;
     let trees = offload(move || parse::trees(&body)).await??;
     if let [tree] = trees.as_slice()
@@ -54,7 +56,7 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     {
         let txn = (call.shared.translate_legacy_list)(&call, tree.clone()).await?;
         judge(&call, |sense| sense.faults(&txn)).await?;
-        return options.write(&call, txn, StatusCode::OK).await;
+        return options.write(&call, Txn { checkout, ..txn }, StatusCode::OK).await;
     }
     let Whole { sources, mut documents } =
         offload(move || document::read_all(trees, EXPANDED_BYTES_MAX)).await??;
@@ -73,11 +75,11 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         }
         let txn = txn(documents, &mut options).await?;
         let txn = sets.adjust(&call, txn, &mut options.warnings).await?;
-        return options.write(&call, txn, StatusCode::OK).await;
+        return options.write(&call, Txn { checkout, ..txn }, StatusCode::OK).await;
     }
     let catalog = vet(&call, &sources).await?;
     check_against(&call, &catalog, &mut documents).await?;
-    let txn = txn(documents, &mut options).await?;
+    let txn = Txn { checkout, ..txn(documents, &mut options).await? };
     let mut txn = sets.adjust(&call, txn, &mut options.warnings).await?;
     let modules = declarations(sources)?;
     let manifests = &modules.manifests;
@@ -95,13 +97,16 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     options.basis.check(&call, &txn).await?;
     options.pin(&call, &mut txn).await?;
     if call.earlier().await?.is_none() {
-        let news = |store: &Store| Declares::of(store, manifests);
-        let news = call.read(Consistency::Linearizable, news).await?;
+        let news = |store: &Store| {
+            let checked = txn.checkout.iter().try_for_each(|it| store.check_checkout(it));
+            checked.map(|()| Declares::of(store, manifests))
+        };
+        let news = call.read(Consistency::Linearizable, news).await??;
         options.declared = news.into_iter().map(|news| news.module).collect();
     }
     let (declared, warnings) = declare(&call, modules).await?;
     options.warnings.extend(warnings);
-    if txn.ops.is_empty() {
+    if txn.ops.is_empty() && txn.checkout.is_none() {
         return options.written(declared, StatusCode::OK);
     }
     call.part = OBJECTS;
@@ -134,7 +139,7 @@ async fn txn(documents: Vec<Document>, options: &mut WriteOptions) -> Result<Txn
         move || puts_within(&documents, limit).map(|it| (it, Basis::of_manifests(&documents)));
     let (ops, basis) = offload(read).await??;
     options.basis = basis;
-    Ok(Txn { preconditions: Vec::new(), ops, note: None })
+    Ok(Txn { ops, ..Txn::default() })
 }
 
 /// Reads manifests; large ones where that holds up nobody.

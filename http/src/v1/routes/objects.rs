@@ -238,7 +238,7 @@ async fn create(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let ops = puts(&documents)?;
     let absent = |object| Precondition { object, is: Condition::Absent };
     let preconditions = documents.iter().flat_map(Document::keys).map(absent).collect();
-    let txn = Txn { preconditions, ops, note: None };
+    let txn = Txn { preconditions, ops, ..Txn::default() };
     options.write(&call, txn, StatusCode::CREATED).await
 }
 
@@ -283,7 +283,7 @@ async fn put(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     if is_new {
         preconditions.push(Precondition { object: key, is: Condition::Absent });
     }
-    let txn = Txn { preconditions, ops: puts(&documents)?, note: None };
+    let txn = Txn { preconditions, ops: puts(&documents)?, ..Txn::default() };
     let status = |done: &Done| if done.created { StatusCode::CREATED } else { StatusCode::OK };
     match options.write_as(&call, txn, status).await {
         // As a precondition it is told as one.
@@ -378,7 +378,7 @@ async fn patch(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     let patch = read_patch((&family, Some(&name)), &call, &body, typed).await?;
     let key = key_of(&family, &name, &call).await?;
     let preconditions = matched(&call, &key).await?;
-    let txn = Txn { preconditions, ops: vec![merge(Target::One(key), &patch)], note: None };
+    let txn = Txn { preconditions, ops: vec![merge(Target::One(key), &patch)], ..Txn::default() };
     super::apply::judge(&call, |sense| [sense.faults(&txn), sense.undeclared(&txn)].concat())
         .await?;
     options.write(&call, txn, StatusCode::OK).await
@@ -434,7 +434,7 @@ async fn patch_many(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     memory::check_request(bytes)?;
     call.admit_bytes(bytes).await?;
     let ops = targets.into_iter().map(|target| merge(target, &patch)).collect();
-    let txn = Txn { preconditions: Vec::new(), ops, note: None };
+    let txn = Txn { ops, ..Txn::default() };
     super::apply::judge(&call, |sense| [sense.faults(&txn), sense.undeclared(&txn)].concat())
         .await?;
     options.write(&call, txn, StatusCode::OK).await
@@ -449,5 +449,5 @@ async fn delete(mut call: Call) -> Result<Response, Problem> {
     let preconditions = matched(&call, &key).await?;
     let status = if force { StatusCode::OK } else { StatusCode::ACCEPTED };
     let ops = vec![Op::Delete { object: key, force }];
-    options.write(&call, Txn { preconditions, ops, note: None }, status).await
+    options.write(&call, Txn { preconditions, ops, ..Txn::default() }, status).await
 }

@@ -4,7 +4,10 @@
 use kraken_types::{
     headers::JSON,
     schema::{Declaration, Graph, Manifest},
-    view::{DiffView, FreezeView, List, ModuleView, RevisionList, RevisionView, plan::Checked},
+    view::{
+        DiffView, FreezeView, List, ModuleView, RepositoryList, RevisionList, RevisionView,
+        plan::Checked,
+    },
 };
 use schemars::{Schema, SchemaGenerator, json_schema};
 
@@ -18,10 +21,11 @@ use super::{
 use crate::{
     v1::{
         openapi::parameter::{
-            AFTER, AUTHOR, CONSISTENCY, DELETE, DIFF_FROM, DIFF_TO, DRY_RUN, EPOCH, EVENT_KIND,
-            EVENTS_LIMIT, EXPECT, FIELDS, FOLLOW, FORCE, FROM, GRAPH_FORMAT, GRAPH_KIND,
-            GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID, NAMES, NOTE, NOW, OBJECT,
-            PRUNE, REQUEST_ID, REVISION_CONTINUE, SELECTOR, SET, STATES,
+            AFTER, AUTHOR, COMMIT, COMMITTED, CONSISTENCY, DELETE, DIFF_FROM, DIFF_TO, DRY_RUN,
+            EPOCH, EVENT_KIND, EVENTS_LIMIT, EXPECT, FIELDS, FOLLOW, FOLLOWS, FORCE, FROM,
+            GRAPH_FORMAT, GRAPH_KIND, GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID,
+            MODIFIED_IN, NAMES, NOTE, NOW, OBJECT, PARTIAL, PRUNE, REPOSITORY, REQUEST_ID,
+            REVISION_CONTINUE, SELECTOR, SET, STATES,
         },
         routes::{RollbackBody, TargetsBody, TxnBody, WatchLine},
     },
@@ -85,7 +89,23 @@ const fn operate(name: &'static str, path: &'static str, text: &'static str) -> 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         takes: &[
-            DRY_RUN, EXPECT, NOW, NOTE, SET, PRUNE, DELETE, FORCE, IF_MATCH, AUTHOR, REQUEST_ID,
+            DRY_RUN,
+            EXPECT,
+            NOW,
+            NOTE,
+            SET,
+            PRUNE,
+            DELETE,
+            FORCE,
+            REPOSITORY,
+            COMMIT,
+            COMMITTED,
+            PARTIAL,
+            MODIFIED_IN,
+            FOLLOWS,
+            IF_MATCH,
+            AUTHOR,
+            REQUEST_ID,
         ],
         body: Some(Body {
             required: true,
@@ -178,6 +198,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
             Path("/v1/revisions/{revision}"),
             "Returns one write and its changes.",
             &[found(&[content(JSON, of::<RevisionView>)])],
+        )
+    },
+    Operation {
+        fails: &[ANY, ASKED],
+        ..read(
+            "repositories.list",
+            Path("/v1/repositories"),
+            "Lists the git commits from which manifests were last applied.",
+            &[found(&[content(JSON, of::<RepositoryList>)])],
         )
     },
     Operation {
