@@ -157,6 +157,15 @@ async fn a_fleet_killed_under_load_is_upgraded_and_its_services_keep_running() -
             stop_a_rollout(&cluster).await?;
         }
         let before = (cluster.services().await?, contents(&cluster)?);
+        let url = cluster.url("m1")?;
+        let label = |value: &str, id: &str| {
+            let op =
+                format!(r#"{{"op":"label","kind":"node","name":"m1","labels":{{"a":"{value}"}}}}"#);
+            let headers = format!("-H 'Kraken-Request-Id: {id}' -H content-type:application/json");
+            format!(r#"curl -fsS {headers} {url}/v1/txn -d '{{"ops":[{op}]}}' | jq .revision"#)
+        };
+        let first = shell.run(&label("1", "first")).await?;
+        shell.run(&label("2", "second")).await?;
         let writers = Writers::start(4, |_| cluster.edge())?;
         writers.progress(200, PATIENCE).await?;
         for member in cluster.members() {
@@ -169,6 +178,9 @@ async fn a_fleet_killed_under_load_is_upgraded_and_its_services_keep_running() -
         }
         writers.progress(200, PATIENCE).await?;
         let history = writers.stop().await?;
+        if is_latest {
+            assert_eq!(shell.run(&label("1", "first")).await?, first, "it is applied again");
+        }
         for member in cluster.members() {
             history.check(&registers(&cluster.edge_of(&member)?, "linearizable").await?)?;
         }

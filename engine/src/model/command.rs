@@ -95,8 +95,13 @@ const KEYED_BYTES: usize = KEY_BYTES + 16;
 impl RequestId {
     /// The id of one part of a request. The key is a hash of the client's name for the request, and
     /// the fingerprint one of its content. Admission refuses a key with a second fingerprint.
-    pub fn keyed(key: u128, fingerprint: u64, part: &str) -> Self {
-        Self(format!("{key:032x}:{fingerprint:016x}{part}").into())
+    pub fn keyed(key: u128, fingerprint: u64, part: u128) -> Self {
+        Self(format!("{key:032x}:{fingerprint:016x}{part:032x}").into())
+    }
+
+    /// The part of such an id. Up to format 4, answers were stored under that alone.
+    pub(crate) fn part(&self) -> Option<Self> {
+        self.key().and_then(|_| self.0.get(KEYED_BYTES..)).map(|it| Self(it.into()))
     }
 
     /// The key of such an id, and the same with the fingerprint.

@@ -100,12 +100,16 @@ pub(super) struct Requests {
 impl Requests {
     /// The answer given to a request, while it is kept.
     pub(super) fn answer(&self, request: &RequestId) -> Option<Outcome> {
-        let place = usize::try_from(self.places.get(request)? - self.gone).ok()?;
+        let place = usize::try_from(self.place(request)? - self.gone).ok()?;
         Some(self.order.get(place)?.outcome.unpack())
     }
 
     pub(super) fn contains(&self, request: &RequestId) -> bool {
-        self.places.contains_key(request)
+        self.place(request).is_some()
+    }
+
+    fn place(&self, request: &RequestId) -> Option<&u64> {
+        self.places.get(request).or_else(|| self.places.get(&request.part()?))
     }
 
     /// Whether the key of a request is remembered with another fingerprint.

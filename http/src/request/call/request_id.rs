@@ -1,7 +1,7 @@
 //! Request ids: a write that is repeated is applied once, and an id names only one request.
 //!
-//! The log knows a write as `KEY:FINGERPRINT`, hashes of the id and of what the request asks for.
-//! So a request can never get the answer of another one. An id that is remembered with another
+//! The log knows a write as hashes of the id, of what the request asks for, and of its part. So a
+//! request can never get the answer of another one. An id that is remembered with another
 //! fingerprint is refused by admission.
 
 use kraken_actors::quorum::Consistency;
@@ -39,7 +39,9 @@ impl Call {
         let is_shared = self.shared.api.registrar.tls().registry().exempts(by);
         let whose = if is_shared { "" } else { by.subject.as_str() };
         let key = xxh3_128(format!("{id}\n{whose}").as_bytes());
-        Ok(Some(RequestId::keyed(key, fingerprint, self.part)))
+        let whose = if is_shared { String::new() } else { format!("\n{whose}") };
+        let part = xxh3_128(format!("{id}\n{}\n{}{whose}", self.part, self.line).as_bytes());
+        Ok(Some(RequestId::keyed(key, fingerprint, part)))
     }
 
     /// What came of this request when it was made before, by its id: whoever lost the answer asks

@@ -180,9 +180,9 @@ async fn of_two_requests_with_one_id_only_the_first_is_applied() {
         request: Some(RequestId::keyed(7, fingerprint, part)),
         ..put(name, "/note")
     };
-    let second = race(&member, write("n1", 1, ""), write("n2", 2, "")).await;
+    let second = race(&member, write("n1", 1, 0), write("n2", 2, 0)).await;
     assert_eq!(second, Outcome::Refused(Refusal::RequestReused));
-    let next_part = race(&member, write("n1", 1, ""), write("n3", 1, " objects")).await;
+    let next_part = race(&member, write("n1", 1, 0), write("n3", 1, 1)).await;
     assert!(matches!(next_part, Outcome::Applied { .. }), "{next_part:?}");
     assert_eq!(store_of(&member).await.find(&node("n2")), None);
 }
