@@ -1,6 +1,9 @@
 //! What this member answers to others.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, Once},
+};
 
 use kraken_engine::model::{command::PROPOSAL_BYTES_MAX, security::Mode};
 use openraft::{
@@ -32,11 +35,14 @@ impl Service for Core {
     fn greet(&self, hello: &Hello, proved: Option<&kraken_tls::Node>) -> Greeting {
         let refuse = |why: String| Greeting::Refused(why);
         if hello.version != VERSION {
-            return refuse(format!(
+            static WARNED: Once = Once::new();
+            let why = format!(
                 "protocol {} is not supported, only {VERSION}; these releases cannot form a quorum, \
                  so start all members with the newer one",
                 hello.version
-            ));
+            );
+            WARNED.call_once(|| tracing::warn!(member = hello.from, "refused a member: {why}"));
+            return refuse(why);
         }
         let Some(node) = self.node() else {
             return refuse("this server is not a member yet".to_owned());
