@@ -121,12 +121,7 @@ impl Folder {
 
     /// Removes a folder with all that it has, and opens a new one.
     pub(crate) fn create_empty(root: &Path) -> Result<Self, FolderError> {
-        match fs::remove_dir_all(root) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_error("clear", root)(error))
-            }
-            Ok(()) | Err(_) => Self::open(root),
-        }
+        remove(root).and_then(|()| Self::open(root))
     }
 
     /// Locks a folder that is there.
@@ -248,6 +243,16 @@ pub(crate) fn read_identity(root: &Path) -> Result<Option<Identity>, FolderError
         return Err(damaged(format!("format {}", identity.format)));
     }
     Ok(Some(identity))
+}
+
+/// Removes a folder with all that it has, if it is there.
+pub(crate) fn remove(root: &Path) -> Result<(), FolderError> {
+    match fs::remove_dir_all(root) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(io_error("clear", root)(error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 /// The path beside a folder whose name ends with a suffix.

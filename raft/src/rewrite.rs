@@ -2,7 +2,8 @@
 //!
 //! Each entry keeps its term and index, and the member keeps its vote, so members that rewrite
 //! their folders one by one go on as the same quorum. The new folder is built beside the old one
-//! and then exchanged with it: an interrupted rewrite has changed nothing, and can be repeated.
+//! and then exchanged with it: an interrupted rewrite has changed nothing, and can be repeated. Only
+//! the whole earlier folder ever has the name under which it is kept.
 
 use std::{
     fs::{self, File},
@@ -45,9 +46,20 @@ pub trait Converter: Send {
     fn convert(&mut self, index: Revision, term: Term, entry: &[u8]) -> Result<Effect, String>;
 }
 
-/// Whether a folder has a member in an earlier format. It may be in use.
-pub fn needs_rewrite(data: &Path) -> bool {
+fn is_outdated(data: &Path) -> bool {
     folder::read_identity(data).is_ok_and(|it| it.is_some_and(|it| it.is_outdated()))
+}
+
+/// The folder in which the new data is built, and that in which the earlier data is kept.
+fn neighbours(data: &Path) -> (PathBuf, PathBuf) {
+    let kept = folder::beside(data, KEPT_SUFFIX);
+    (folder::beside(&kept, ".tmp"), kept)
+}
+
+/// Whether a folder has a member in an earlier format, or its rewrite has not been finished. It may
+/// be in use.
+pub fn needs_rewrite(data: &Path) -> bool {
+    data.canonicalize().is_ok_and(|it| is_outdated(&it) || is_outdated(&neighbours(&it).0))
 }
 
 /// Rewrites a folder for which [`needs_rewrite`] holds. Returns where the earlier one is kept.
@@ -57,22 +69,41 @@ pub fn rewrite<'a>(
     converter: &'a mut dyn Converter,
 ) -> BoxFuture<'a, Result<PathBuf, StartError>> {
     Box::pin(async move {
-        let old = Folder::open_old(data)?;
-        let identity = old.undiverged_identity()?.filter(Identity::is_outdated);
-        let identity = identity.ok_or_else(|| StartError::Nobody { path: data.to_owned() })?;
-        // While the data is outdated, only an interrupted attempt or a copy can be here.
-        let kept = folder::beside(data, KEPT_SUFFIX);
-        let new = Folder::create_empty(&kept)?;
-        copy_all(&old.state(), &new.state()).map_err(io_error("copy", &old.state()))?;
-        if old.behind().exists() {
-            copy_all(&old.behind(), &new.behind()).map_err(io_error("copy", &old.behind()))?;
+        // Data that is linked from another disk stays there.
+        let data = &data.canonicalize().map_err(io_error("find", data))?;
+        let (old, (building, kept)) = (Folder::open_old(data)?, neighbours(data));
+        if let Some(identity) = old.undiverged_identity()?.filter(Identity::is_outdated) {
+            let built = build(&old, &building, &identity, converter).await;
+            let exchanged = built.and_then(|_lock| Ok(folder::exchange(data, &building)?));
+            if exchanged.is_err() && is_outdated(data) {
+                drop(folder::remove(&building));
+            }
+            exchanged?;
         }
-        rewrite_log(&old, &new, &identity, converter).await?;
-        new.set_identity(&Identity::new(identity.cluster, identity.member, identity.phase))?;
-        sync_folder(&kept).map_err(io_error("sync", &kept))?;
-        folder::exchange(data, &kept)?;
+        if is_outdated(&building) {
+            // What is there already is a copy from which the data was put back.
+            folder::remove(&kept)?;
+            fs::rename(&building, &kept).map_err(io_error("rename", &building))?;
+        }
         Ok(kept)
     })
+}
+
+async fn build(
+    old: &Folder,
+    at: &Path,
+    identity: &Identity,
+    converter: &mut dyn Converter,
+) -> Result<Folder, StartError> {
+    let new = Folder::create_empty(at)?;
+    copy_all(&old.state(), &new.state()).map_err(io_error("copy", &old.state()))?;
+    if old.behind().exists() {
+        copy_all(&old.behind(), &new.behind()).map_err(io_error("copy", &old.behind()))?;
+    }
+    rewrite_log(old, &new, identity, converter).await?;
+    new.set_identity(&Identity::new(identity.cluster, identity.member, identity.phase.clone()))?;
+    sync_folder(at).map_err(io_error("sync", at))?;
+    Ok(new)
 }
 
 /// Copies a file or a folder durably.

@@ -268,7 +268,10 @@ async fn until_the_end(
 async fn start_raft(daemon: &Daemon, listeners: &Listeners, tls: &Tls) -> Result<Handle, Failure> {
     let Config { node, http, raft, sync, .. } = &daemon.config;
     let data = node.data.join(RAFT_FOLDER);
-    kraken_migration::migrate(&data).await.context("cannot start Raft")?;
+    kraken_migration::migrate(&data).await.context(
+        "the data of the earlier release is intact, but cannot be converted; its folder needs free \
+         space beside it, and must not be a mount point. Remove the cause and start again",
+    )?;
     let mut options = kraken_raft::Options::new(data, raft.listener.listen, daemon.name.clone());
     options.advertise.clone_from(&raft.listener.advertise);
     options.peers = peers::known(&daemon.config.cluster.join, &node.data);

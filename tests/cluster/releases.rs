@@ -57,17 +57,29 @@ async fn a_migration_that_is_killed_is_repeated_and_keeps_the_old_folder() -> Re
     let mut cluster = release.prepare(KRAKEN, place.path())?;
     let (data, identity) = (cluster.data("m1")?, "raft/member");
     let (before, kept) = (fs::read(data.join("raft").join(identity))?, "raft.before-upgrade");
+    let building = data.join("raft.before-upgrade.tmp");
     for pause_ms in [0, 20, 100, 300, 1_000] {
         cluster.start_node("m1")?;
         let begins = async {
-            while !data.join(kept).exists() {
+            while !building.exists() && !data.join(kept).exists() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
         tokio::time::timeout(PATIENCE, begins).await?;
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         cluster.kill9("m1")?;
+        // To go back, people put this folder in the place of the data.
+        if data.join(kept).exists() {
+            assert_eq!(fs::read(data.join(kept).join(identity))?, before);
+        }
     }
+    // As if it was killed just after the exchange.
+    if data.join(kept).exists() {
+        fs::rename(data.join(kept), &building)?;
+    }
+    let (linked, elsewhere) = (cluster.data("m2")?.join("raft"), place.path().join("disk"));
+    fs::rename(&linked, &elsewhere)?;
+    symlink(&elsewhere, &linked)?;
     for node in ["m1", "m2", "m3", "n1"] {
         cluster.start_node(node)?;
     }
@@ -75,6 +87,7 @@ async fn a_migration_that_is_killed_is_repeated_and_keeps_the_old_folder() -> Re
     let differences = release.differences(&cluster.edge_of("m1")?).await?;
     ensure!(differences.is_empty(), "{differences:#?}");
     assert_eq!(fs::read(data.join(kept).join(identity))?, before);
+    assert!(linked.is_symlink() && place.path().join("disk.before-upgrade").is_dir());
     cluster.pass()
 }
 
