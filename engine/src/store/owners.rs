@@ -71,7 +71,10 @@ impl Staged<'_> {
             }
             next += 1;
         }
-        family[1..].iter().try_for_each(|it| self.check_not_protected(*it))?;
+        // Force spares a machine, so only the protection of what is destroyed counts.
+        if !force || self.store.workload_kind(&object.key) != Some(MACHINE) {
+            family[1..].iter().try_for_each(|it| self.check_not_protected(*it))?;
+        }
         for member in family.into_iter().rev() {
             // The removal of its last child may have taken it along.
             let Some(mut object) = self.current(member).cloned() else { continue };
@@ -96,17 +99,21 @@ impl Staged<'_> {
         Ok(())
     }
 
-    /// Refuses to destroy a protected machine together with its owner.
+    /// Refuses to destroy a protected machine together with its owner, or that of a protected node.
     fn check_not_protected(&self, uid: Uid) -> Result<(), Refusal> {
-        let machine = self.current(uid).filter(|it| {
-            !it.deleting && it.is_protected() && self.store.workload_kind(&it.key) == Some(MACHINE)
-        });
-        machine.map_or(Ok(()), |it| {
-            let why = "it would be destroyed with its group; remove that label first, or set \
-                       members=KEEP on the group";
-            let (object, path) = (it.key.clone(), "labels.protect".to_owned());
-            Err(Refusal::Invalid { object, path, why: why.to_owned() })
-        })
+        let Some(object) = self.current(uid).filter(|it| !it.deleting && it.is_protected()) else {
+            return Ok(());
+        };
+        let why = if self.is_machines_node(object) {
+            "its machine would be destroyed; remove that label first"
+        } else if self.store.workload_kind(&object.key) == Some(MACHINE) {
+            "it would be destroyed with its group; remove that label first, or set members=KEEP on \
+             the group"
+        } else {
+            return Ok(());
+        };
+        let (object, path) = (object.key.clone(), "labels.protect".to_owned());
+        Err(Refusal::Invalid { object, path, why: why.to_owned() })
     }
 
     /// Whether an object is the node of a machine.

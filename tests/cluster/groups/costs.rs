@@ -35,6 +35,25 @@ async fn a_group_with_a_protected_machine_is_not_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_machine_whose_node_is_protected_is_not_deleted() -> Result<()> {
+    with(1, 0, async |fleet, shell| {
+        fleet.provider("east").await?;
+        let group = "{kind: group, name: web, cfg: {size: 1, template: {kind: machine, \
+            labels: {app: web}, cfg: {provider: east, join: {parents: ['127.0.0.1:1']}}}}}";
+        shell.run(&format!("echo \"{group}\" | kraken apply -f -")).await?;
+        shell.soon(COUNT, "<1>").await?;
+        shell.run("kraken label @app=web protect=true").await?;
+        let machine = format!("machine default/{}", fleet.find("machine", ".[0].name").await?);
+        for object in [&machine, "group default/web"] {
+            shell.fails(&format!("kraken delete -k {object}"), "remove that label first").await?;
+        }
+        shell.run("kraken label @app=web protect-; kraken delete -k group default/web").await?;
+        shell.says(&format!("{WAIT} --for deleted; {COUNT}"), "<0>").await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_selector_deletes_no_machine_that_is_protected_or_whose_group_is() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;

@@ -121,20 +121,15 @@ pub(super) fn deleted_groups(write: &Write<'_>, report: &mut Report) {
                 && !it.deleting
                 && write.after.object(it.uid).is_some_and(|new| new.deleting)
         };
-        let is_held = |it: &&Arc<Object>| {
-            node_of(write.after, it).is_some_and(|it| it.is_protected() || it.frozen.is_some())
-        };
+        let is_held =
+            |it: &&Arc<Object>| node_of(write.after, it).is_some_and(|it| it.frozen.is_some());
         let (held, lost): (Vec<_>, Vec<_>) =
             write.before.owned_by(group.uid).filter(is_lost).partition(is_held);
         if !lost.is_empty() {
             report.object(&group.key, format!("this destroys {} of its machines", lost.len()));
         }
         if !held.is_empty() {
-            let text = format!(
-                "this destroys {} of its machines once their nodes lose the label \
-                 protect=true, or after `kraken thaw`",
-                held.len()
-            );
+            let text = format!("this destroys {} of its machines after `kraken thaw`", held.len());
             report.object(&group.key, text);
         }
     }
