@@ -260,6 +260,11 @@ impl Torture {
             // Another one comes on top now and then.
             for _ in 0..=u64::from(chance.below(OVERLAP_IN) == 0) {
                 let nemesis = arsenal.draw(&mut chance).context("nothing can be done here")?;
+                // A removal needs a working quorum, which the longest delays do not leave.
+                let is_delayed = !strikes.is_empty() && attacks.last() == Some(&Nemesis::Delay);
+                if is_delayed && nemesis == Nemesis::Churn {
+                    continue;
+                }
                 let Some(strike) = field.strike(nemesis, &mut chance).await? else { continue };
                 tell(&format!("{:>6} s: {}", began.elapsed().as_secs(), strike.told));
                 field.hurt.extend(strike.hurt.iter().cloned());
