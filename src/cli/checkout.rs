@@ -119,12 +119,12 @@ pub(super) async fn require_readable(named: &[PathBuf], client: &Client) -> Resu
 
 impl Checkout {
     /// That of the first file or folder that git tracks, if there is one and git is installed.
-    pub(super) fn of(named: &[PathBuf], console: &Console) -> Option<Self> {
+    pub(super) fn of(named: &[PathBuf], bundle: &Bundle, console: &Console) -> Option<Self> {
         let files = named.iter().filter(|it| it.as_os_str() != "-");
-        files.filter_map(|it| it.canonicalize().ok()).find_map(|it| Self::at(&it, console))
+        files.filter_map(|it| it.canonicalize().ok()).find_map(|it| Self::at(&it, bundle, console))
     }
 
-    fn at(path: &Path, console: &Console) -> Option<Self> {
+    fn at(path: &Path, bundle: &Bundle, console: &Console) -> Option<Self> {
         let folder = if path.is_dir() { path } else { path.parent()? };
         let tracked = git(folder, &["--literal-pathspecs", "ls-files", "--", path.to_str()?])?;
         if String::from_utf8_lossy(&tracked.stderr).contains("safe.directory") {
@@ -142,11 +142,13 @@ impl Checkout {
         let url = |name| git_text(folder, &["config", "--get", &format!("remote.{name}.url")]);
         let shared = ["rev-parse", "--path-format=absolute", "--git-common-dir"];
         let origin = remote.and_then(url).or_else(|| git_text(folder, &shared))?;
+        let changes = |scope: &[&str]| {
+            git_text(folder, &[&["--literal-pathspecs", "status", "--porcelain"], scope].concat())
+        };
         // A manifest may take its sources from anywhere in the checkout.
-        let changes =
-            |scope: &[&str]| git_text(folder, &[&["status", "--porcelain"], scope].concat());
-        let is_modified = !changes(&["--untracked-files=no"])?.is_empty()
-            || path.is_dir() && !changes(&["--", "."])?.is_empty();
+        let is_inside = |it: &PathBuf| it.canonicalize().is_ok_and(|it| it.starts_with(path));
+        let is_modified = !changes(&["--", path.to_str()?])?.is_empty()
+            || !bundle.paths().all(is_inside) && !changes(&["--untracked-files=no"])?.is_empty();
         let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let place = host + &git_text(folder, &["rev-parse", "--show-toplevel"])?;
         let source = Source {

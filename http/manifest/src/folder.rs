@@ -129,7 +129,7 @@ pub struct Bundle {
     files: Vec<(u64, u64, PathBuf)>,
     lines: u64,
     contents: Contents,
-    trees: BTreeSet<PathBuf>,
+    sources: BTreeSet<PathBuf>,
     /// The size of the largest document that was made for a source.
     largest: usize,
 }
@@ -167,7 +167,12 @@ impl Bundle {
 
     /// The local directories that are sources.
     pub fn trees(&self) -> impl Iterator<Item = &PathBuf> {
-        self.trees.iter()
+        self.sources.iter().filter(|it| it.is_dir())
+    }
+
+    /// The manifests and their sources.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.iter().map(|it| &it.2).chain(&self.sources)
     }
 
     /// Whether sources were left out, to bound the memory.
@@ -186,7 +191,7 @@ impl Bundle {
                     format!("{}, line {}: {why}", file.path.display(), reference.line)
                 })?;
             self.append(&document);
-            self.trees.extend(Some(reference.local).filter(|it| it.is_dir()));
+            self.sources.insert(reference.local);
             self.largest = self.largest.max(document.len());
             if self.is_cut() {
                 break;

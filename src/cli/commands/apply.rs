@@ -84,7 +84,7 @@ impl Args {
         let (text, named) = (&manifests.bundle.text, |error| manifests.failure(error));
         how.expect = self.expect;
         how.note.clone_from(&self.note);
-        if let Some(checkout) = Checkout::of(&self.file, console) {
+        if let Some(checkout) = Checkout::of(&self.file, &manifests.bundle, console) {
             if self.plan {
                 checkout.warn_if_stale(client, console).await;
             } else if self.allow_stale {

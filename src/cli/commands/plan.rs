@@ -74,7 +74,7 @@ impl Args {
         let manifests = Manifests::read(&self.file)?;
         checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);
-        if let Some(checkout) = Checkout::of(&self.file, console) {
+        if let Some(checkout) = Checkout::of(&self.file, &manifests.bundle, console) {
             checkout.warn_if_stale(client, console).await;
         }
         let named = |error| manifests.failure(error);
