@@ -2,8 +2,8 @@
 //!
 //! Each entry keeps its term and index, and the member keeps its vote, so members that rewrite
 //! their folders one by one go on as the same quorum. The new folder is built beside the old one
-//! and then exchanged with it: an interrupted rewrite has changed nothing, and can be repeated. Only
-//! the whole earlier folder ever has the name under which it is kept.
+//! and then exchanged with it: an interrupted rewrite has changed nothing, and can be repeated.
+//! Only the whole earlier folder ever has the name under which it is kept.
 
 use std::{
     fs::{self, File},

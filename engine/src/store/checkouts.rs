@@ -22,7 +22,7 @@ impl Store {
     }
 
     /// Refuses a checkout that was compared with an outdated record.
-    pub fn check_checkout(&self, checkout: &Checkout) -> Result<(), Refusal> {
+    pub(super) fn check_checkout(&self, checkout: &Checkout) -> Result<(), Refusal> {
         let known = self.repositories.get(&checkout.repository).filter(|known| {
             checkout.follows.is_some_and(|it| it != known.version) && !known.has(&checkout.source)
         });

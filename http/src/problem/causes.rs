@@ -14,9 +14,8 @@ impl From<Refusal> for Problem {
             Refusal::NoSuchObject(key) => Self::NoSuchObject(key.to_string()),
             Refusal::NoSuchUid(uid) => Self::NoSuchObject(format!("object with uid {uid}")),
             Refusal::Exists(keys) => Self::Exists(keys.iter().map(ToString::to_string).collect()),
-            Refusal::Precondition { .. } => Self::PreconditionFailed(text),
-            Refusal::Overtaken { .. } => {
-                Self::PreconditionFailed(format!("{text}; pull it, and apply again"))
+            Refusal::Precondition { .. } | Refusal::Overtaken { .. } => {
+                Self::PreconditionFailed(text)
             }
             Refusal::Invalid { object, path, why } => {
                 let object = Some(object.to_string());

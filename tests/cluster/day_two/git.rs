@@ -88,13 +88,15 @@ async fn apply_records_its_commit_and_refuses_only_a_checkout_that_lacks_the_las
 const RACE: &str = r#"git clone -q site a; git clone -q site b
 for who in a b; do
   echo "{kind: profile, name: p, cfg: {node: {vars: {v: $who}}}}" > $who/p.yaml
-  git -C $who -c user.name=a -c user.email=a@example.org commit -qam $who
+  echo "{kind: extension, name: door, paths: [{path: /door, type: [OPEN, ${who^^}]}]}" > $who/door.yaml
+  git -C $who add .; git -C $who -c user.name=a -c user.email=a@example.org commit -qm $who
 done
 for round in 1 2 3; do
   kraken apply -f site --allow-stale >/dev/null
   rm -f *.won
   for who in a b; do { kraken apply -f $who >/dev/null 2>&1 && touch $who.won; } & done; wait
   ls *.won | wc -l
+  kraken apply -f $(basename *.won .won) | grep declared || true
 done | xargs"#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,6 +116,10 @@ async fn the_applied_commit_holds_against_narrow_roles_viewers_and_races() -> Re
     narrow.fails("kraken apply -f old", "not contain commit").await?;
     narrow.says("kraken apply -f new", "nothing to change").await?;
     assert_eq!(owner.run(RACE).await?, "1 1 1");
+    // Uncommitted changes to other files stop nobody.
+    owner.run("git -C site pull -q ../a; kraken apply -f site --allow-stale").await?;
+    owner.run("echo >> site/door.yaml; kraken apply -f site/p.yaml").await?;
+    owner.says("kraken apply -f a", "nothing to change").await?;
     cluster.pass()
 }
 

@@ -8,7 +8,7 @@ use kraken_actors::quorum::Consistency;
 use kraken_engine::{
     explain::change::CHANGE_OPS_MAX,
     model::{
-        command::{OPS_MAX, Txn},
+        command::{Command, OPS_MAX, Txn},
         footprint::EXPANDED_BYTES_MAX,
     },
     plan::catalog::Catalog,
@@ -97,16 +97,20 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
     options.basis.check(&call, &txn).await?;
     options.pin(&call, &mut txn).await?;
     if call.earlier().await?.is_none() {
-        let news = |store: &Store| {
-            let checked = txn.checkout.iter().try_for_each(|it| store.check_checkout(it));
-            checked.map(|()| Declares::of(store, manifests))
-        };
-        let news = call.read(Consistency::Linearizable, news).await??;
+        let news = |store: &Store| Declares::of(store, manifests);
+        let news = call.read(Consistency::Linearizable, news).await?;
         options.declared = news.into_iter().map(|news| news.module).collect();
+    }
+    // The commit comes first, so that a checkout that is refused declares nothing.
+    if txn.checkout.is_some() {
+        call.part = CHECKOUT;
+        let checkout = txn.checkout.clone();
+        call.propose(Command::Txn(Txn { checkout, ..Txn::default() })).await?;
+        call.part = "";
     }
     let (declared, warnings) = declare(&call, modules).await?;
     options.warnings.extend(warnings);
-    if txn.ops.is_empty() && txn.checkout.is_none() {
+    if txn.ops.is_empty() {
         return options.written(declared, StatusCode::OK);
     }
     call.part = OBJECTS;
@@ -129,6 +133,8 @@ async fn check_against(
     if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults)) }
 }
 
+/// The part of a request that records its commit, before declarations.
+const CHECKOUT: &str = " checkout";
 /// The part of a request that writes objects, after declarations.
 const OBJECTS: &str = " objects";
 

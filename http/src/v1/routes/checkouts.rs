@@ -14,7 +14,10 @@ use super::handlers::Handlers;
 use crate::{
     problem::Problem,
     request::call::Call,
-    wire::{query::Query, reply::json},
+    wire::{
+        query::Query,
+        reply::{json, with_revision},
+    },
 };
 
 /// Longest name of a repository, id of a commit, or id of a checkout, in bytes.
@@ -26,8 +29,11 @@ pub(super) fn routes(handlers: &mut Handlers) {
 
 async fn list(mut call: Call) -> Result<Response, Problem> {
     std::mem::take(&mut call.query).done()?;
-    let all = |store: &Store| store.repositories().iter().map(RepositoryView::from).collect();
-    json(&RepositoryList { items: call.read(<_>::default(), all).await? })
+    let all = |store: &Store| {
+        (store.repositories().iter().map(RepositoryView::from).collect(), store.revision())
+    };
+    let (items, revision) = call.read(<_>::default(), all).await?;
+    Ok(with_revision(json(&RepositoryList { items })?, revision))
 }
 
 /// Takes the parameters that describe the checkout of an apply.
