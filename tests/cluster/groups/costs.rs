@@ -39,7 +39,7 @@ async fn a_machine_whose_node_is_protected_is_not_deleted() -> Result<()> {
     with(1, 0, async |fleet, shell| {
         fleet.provider("east").await?;
         let group = "{kind: group, name: web, cfg: {size: 1, template: {kind: machine, \
-            labels: {app: web}, cfg: {provider: east, join: {parents: ['127.0.0.1:1']}}}}}";
+            labels: {app: web}, cfg: {provider: east, join: {parents: ['$SYNC']}}}}}";
         shell.run(&format!("echo \"{group}\" | kraken apply -f -")).await?;
         shell.soon(COUNT, "<1>").await?;
         shell.run("kraken label @app=web protect=true").await?;
