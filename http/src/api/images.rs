@@ -8,7 +8,7 @@ use std::{
     ops::ControlFlow,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -30,11 +30,11 @@ use kraken_types::blob::{Blob, Digest};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{api::Api, wire::offload::offload};
+use crate::{api::Api, problem::Problem, wire::offload::offload};
 
 /// How often is looked whether there are other images.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long after a failure files are asked for again.
+/// How often the disk is checked for missing files, and other members are asked for them.
 const AGAIN_AFTER: Duration = Duration::from_secs(3);
 /// How often the history is read for images that are still named.
 const COLLECT_INTERVAL: Duration = Duration::from_hours(1);
@@ -48,15 +48,13 @@ pub struct Images {
     /// Their files.
     pub(crate) blobs: Blobs,
     known: Arc<Mutex<BTreeMap<Name, Image>>>,
-    /// A file was found damaged since the last look.
-    is_damaged: Arc<AtomicBool>,
     missing: Arc<AtomicUsize>,
 }
 
 impl Images {
     /// None yet; with files in that folder.
     pub fn new(blobs: Blobs) -> Self {
-        Self { blobs, known: Arc::default(), is_damaged: Arc::default(), missing: Arc::default() }
+        Self { blobs, known: Arc::default(), missing: Arc::default() }
     }
 
     /// How many files this member lacks that it could not fetch from another.
@@ -66,11 +64,6 @@ impl Images {
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<Name, Image>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// A damaged file was removed, and is to be fetched from the other members.
-    pub(crate) fn repair(&self) {
-        self.is_damaged.store(true, Ordering::Release);
     }
 
     /// An image by its name: one of Cfg, or else one of the history.
@@ -86,9 +79,9 @@ impl Images {
     }
 
     async fn keep_on(&self, api: &Api) {
-        let (mut seen, mut collect_at) = (None, Instant::now());
-        // The blobs of files, and those of them that this member may lack.
-        let (mut sources, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+        let (mut seen, mut collect_at, mut check_at) = (None, Instant::now(), Instant::now());
+        // The blobs of files, also of those that only the history has: a rollback needs them.
+        let mut sources = BTreeSet::new();
         loop {
             sleep(LOOK_INTERVAL).await;
             if Instant::now() >= collect_at {
@@ -97,38 +90,41 @@ impl Images {
                 let after = if collected.is_ok() { COLLECT_INTERVAL } else { AGAIN_AFTER };
                 collect_at = Instant::now() + after;
                 if let Ok(all) = collected {
-                    (lacking, sources, seen) = (all.clone(), all, None);
+                    (sources, seen) = (all, None);
                 }
             }
             let revision = api.quorum.status().revision;
-            if self.is_damaged.swap(false, Ordering::AcqRel) {
-                seen = None;
-            }
-            if seen == Some(revision) {
-                continue;
-            }
-            let Ok((images, blobs)) = named(&*api.quorum, Consistency::Stale, false).await else {
-                continue;
-            };
-            self.known().extend(images);
-            lacking.extend(blobs.into_iter().filter(|it| sources.insert(it.clone())));
-            // Nodes are waiting for these, and an image may take minutes.
-            for source in std::mem::take(&mut lacking) {
-                if self.fetch_all(blob_of(&source).iter(), api).await > 0 {
-                    lacking.insert(source);
-                }
-            }
-            // Also those that only the history names: a rollback needs them.
-            let images = self.known().clone();
-            let files: Vec<&Blob> = images.values().flat_map(Image::files).collect();
-            let missing = self.fetch_all(files.into_iter(), api).await + lacking.len();
-            self.missing.store(missing, Ordering::Relaxed);
-            if missing == 0 {
+            if seen != Some(revision) {
+                let Ok((images, blobs)) = named(&*api.quorum, Consistency::Stale, false).await
+                else {
+                    continue;
+                };
+                self.known().extend(images);
+                sources.extend(blobs);
                 seen = Some(revision);
-            } else {
+            } else if Instant::now() < check_at {
+                continue;
+            }
+            let Ok(lacking) = self.lacking(&sources).await else { continue };
+            let missing = self.fetch_all(lacking.iter(), api).await;
+            self.missing.store(missing, Ordering::Relaxed);
+            check_at = Instant::now() + AGAIN_AFTER;
+            if missing > 0 {
                 sleep(AGAIN_AFTER).await;
             }
         }
+    }
+
+    /// What is not on the disk, of sources and of the known images. Sources come first: nodes are
+    /// waiting for them, and an image may take minutes.
+    async fn lacking(&self, sources: &BTreeSet<BlobRef>) -> Result<Vec<Blob>, Problem> {
+        let mut all: Vec<Blob> = sources.iter().filter_map(blob_of).collect();
+        all.extend(self.known().values().flat_map(Image::files).cloned());
+        if all.is_empty() {
+            return Ok(all);
+        }
+        let blobs = self.blobs.clone();
+        offload(move || all.into_iter().filter(|it| !blobs.holds(it)).collect()).await
     }
 
     /// Learns which images are named by anything that is remembered, and removes all other files.

@@ -49,9 +49,6 @@ pub(super) trait Source: Send + Sync + 'static {
         file: &Digest,
         chunk: (usize, &Blob),
     ) -> impl Future<Output = io::Result<(PathBuf, u64)>> + Send;
-
-    /// A file of the disk was damaged, and is removed.
-    fn lost(&self) {}
 }
 
 impl Source for Boot {
@@ -66,10 +63,6 @@ impl Source for Boot {
         (number, _): (usize, &Blob),
     ) -> io::Result<(PathBuf, u64)> {
         Ok((self.api.images.blobs.path(file), number as u64 * CHUNK_BYTES))
-    }
-
-    fn lost(&self) {
-        self.api.images.repair();
     }
 }
 
@@ -131,7 +124,6 @@ async fn open(
             if Digest::of((&opened).take(chunk.bytes))? != chunk.digest {
                 tracing::warn!(file = %path.display(), "damaged on this disk; fetching it again");
                 fs::remove_file(&path)?;
-                source.lost();
                 return Err(io::Error::other("it was damaged"));
             }
         }

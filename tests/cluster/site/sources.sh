@@ -69,6 +69,8 @@ unavailable_source() {
   cmp first "n1/$FILES/big"
   rm m?/data/blobs/"$(digest site/big)"
   kraken apply -f site
+  # Without a write, the other members notice that their copies are gone.
+  soon copies site/big 3
   kraken retry m2,n1
   soon cmp site/big "n1/$FILES/big"
 }
