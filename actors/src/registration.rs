@@ -35,8 +35,8 @@ pub(crate) enum RegistrationError {
     #[error("the quorum did not register the node")]
     Quorum(#[source] QuorumError),
     /// The store refused it.
-    #[error("the node is refused")]
-    Refused(#[source] Refusal),
+    #[error("the node is refused: {0}")]
+    Refused(Refusal),
 }
 
 impl Registration<'_> {

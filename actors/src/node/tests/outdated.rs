@@ -51,6 +51,8 @@ async fn old_agent(parent: String) {
 #[actix_rt::test]
 async fn an_outdated_agent_accepts_only_an_upgrade_and_converges_after_it() {
     let fixture = Fixture::start().await;
+    // The fake agent asks only once, and nobody can be registered before the kinds are declared.
+    fixture.until("m1", "the member is registered", |_| true).await;
     let operator = async {
         fixture.until("n1", "it attaches", |n1| n1.link.as_deref() == Some("UP")).await;
         let written = fixture.merge("/lamp", "ON").await;
