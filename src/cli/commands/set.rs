@@ -65,12 +65,13 @@ impl std::str::FromStr for Change {
         let path = |text: &str| Path::from_typed(text).map_err(|error| error.to_string());
         match (text.split_once('='), text.strip_suffix('-')) {
             (Some((name, typed)), _) => {
-                let value = read_value(typed);
+                let path = path(name)?;
+                let value = read_value(&path, typed)?;
                 // Who writes escapes knows that it is JSON.
                 let is_quoted = typed.starts_with('"') && !typed.contains('\\');
                 let is_quoted = is_quoted && value.as_str() != Some(typed);
                 let quoted = is_quoted.then(|| typed.to_owned());
-                Ok(Self { path: path(name)?, value: Some(value), quoted })
+                Ok(Self { path, value: Some(value), quoted })
             }
             (None, Some(name)) => Ok(Self { path: path(name)?, value: None, quoted: None }),
             (None, None) => Err("write path=value, or path- to unset it".to_owned()),
@@ -79,18 +80,33 @@ impl std::str::FromStr for Change {
 }
 
 /// A value as people type it: JSON where it is a list or a quoted text, else the text, of which the
-/// server knows the type.
-fn read_value(text: &str) -> Json {
-    let json = text.starts_with(['[', '"']).then(|| serde_json::from_str(text).ok());
-    json.flatten().unwrap_or_else(|| text.into())
+/// server knows the type. A variable has no type, so a mistyped list would be stored as a text.
+fn read_value(path: &Path, text: &str) -> Result<Json, String> {
+    let is_variable = path.segments().any(|it| it == "vars");
+    let is_list = |rest: &str| rest.ends_with(']') || rest.trim_start().starts_with(['{', '"']);
+    match text.starts_with(['[', '"']).then(|| serde_json::from_str(text)) {
+        Some(Ok(json)) => Ok(json),
+        Some(Err(error)) if is_variable && text.strip_prefix('[').is_some_and(is_list) => {
+            Err(format!(
+                "this is not a list in JSON: {error}; write one as {}, or a text as {}",
+                setting(path, r#"["a", {"b": 1}]"#),
+                setting(path, Json::from(text)),
+            ))
+        }
+        _ => Ok(text.into()),
+    }
+}
+
+/// A change as it is typed in a shell.
+fn setting(path: &Path, value: impl std::fmt::Display) -> String {
+    format!("'{}'", format!("{path}={value}").replace('\'', r"'\''"))
 }
 
 impl Change {
     /// Says that quotes were read as those of JSON, and how they would be kept.
     fn unquoted(&self) -> Option<String> {
         let (path, typed) = (&self.path, self.quoted.as_ref()?);
-        let kept = format!("{path}={}", Json::from(typed.as_str()));
-        let kept = format!("'{}'", kept.replace('\'', r"'\''"));
+        let kept = setting(path, Json::from(typed.as_str()));
         Some(format!(
             "{path}: the quotes around the value are not part of it; to keep them: {kept}"
         ))
@@ -229,6 +245,21 @@ mod tests {
     fn a_list_of_maps_stays_a_list() {
         let expected = json!({ "vars": { "users": [{ "name": "ann" }] } });
         assert_eq!(patch(&[r#"vars/users=[{"name": "ann"}]"#]), Ok(expected));
+    }
+
+    #[test]
+    fn a_mistyped_list_is_not_stored_as_the_text_of_a_variable() {
+        for typed in [r#"[{"a":1},]"#, "[{name: shop}]", "[a, b]", "['a']", r#"["a", "b""#] {
+            for path in ["vars/x", "node/vars/site/x"] {
+                let error = patch(&[&format!("{path}={typed}")]).unwrap_err();
+                assert!(error.starts_with("this is not a list in JSON"), "{error}");
+            }
+        }
+        let error = patch(&["vars/x=[::1]"]).unwrap_err();
+        assert!(error.ends_with(r#"or a text as '/vars/x="[::1]"'"#), "{error}");
+        let kept = patch(&[r#"vars/x="[::1]""#, "vars/y=[::1]:80", "args=[a, b]"]);
+        let expected = json!({ "vars": { "x": "[::1]", "y": "[::1]:80" }, "args": "[a, b]" });
+        assert_eq!(kept, Ok(expected));
     }
 
     #[test]
