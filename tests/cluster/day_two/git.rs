@@ -99,6 +99,12 @@ for round in 1 2 3; do
   kraken apply -f $(basename *.won .won) | grep declared || true
 done | xargs"#;
 
+/// An old checkout with a module, and with profiles that contradict each other on the member.
+const REFUSED: &str = r#"cp -r newer-shallow forced; cp a/door.yaml forced; kraken label m1 a=b
+for name in one two; do
+  echo "{kind: profile, name: $name, cfg: {selector: a=b, node: {vars: {w: $name}}}}" > forced/$name.yaml
+done"#;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_applied_commit_holds_against_narrow_roles_viewers_and_races() -> Result<()> {
     let cluster = TestCluster::start(KRAKEN, &Shape::of(1, 0)).await?;
@@ -119,6 +125,11 @@ async fn the_applied_commit_holds_against_narrow_roles_viewers_and_races() -> Re
     // Uncommitted changes to other files stop nobody.
     owner.run("git -C site pull -q ../a; kraken apply -f site --allow-stale").await?;
     owner.run("echo >> site/door.yaml; kraken apply -f site/p.yaml").await?;
+    owner.says("kraken apply -f a", "nothing to change").await?;
+    // A forced apply whose objects are refused does not put its commit in place of a newer one.
+    owner.run(REFUSED).await?;
+    owner.fails("kraken apply -f forced --allow-stale", "one and two").await?;
+    owner.fails("kraken apply -f newer-shallow", "not contain commit").await?;
     owner.says("kraken apply -f a", "nothing to change").await?;
     cluster.pass()
 }

@@ -101,20 +101,30 @@ async fn apply(mut call: Call, body: Bytes) -> Result<Response, Problem> {
         let news = call.read(Consistency::Linearizable, news).await?;
         options.declared = news.into_iter().map(|news| news.module).collect();
     }
-    // The commit comes first, so that a checkout that is refused declares nothing.
+    // A checked commit comes first, so that one that is refused declares nothing. Any other may be
+    // older than the recorded one, which it replaces only together with the objects.
+    if txn.checkout.as_ref().is_some_and(|it| it.follows.is_some()) {
+        record_commit(&mut call, &txn).await?;
+    }
+    let (declared, warnings) = declare(&call, modules).await?;
+    options.warnings.extend(warnings);
+    if txn.ops.is_empty() {
+        record_commit(&mut call, &txn).await?;
+        return options.written(declared, StatusCode::OK);
+    }
+    call.part = OBJECTS;
+    options.write(&call, txn, StatusCode::OK).await
+}
+
+/// Records the commit of a transaction, if it has one, without its objects.
+async fn record_commit(call: &mut Call, txn: &Txn) -> Result<(), Problem> {
     if txn.checkout.is_some() {
         call.part = CHECKOUT;
         let checkout = txn.checkout.clone();
         call.propose(Command::Txn(Txn { checkout, ..Txn::default() })).await?;
         call.part = "";
     }
-    let (declared, warnings) = declare(&call, modules).await?;
-    options.warnings.extend(warnings);
-    if txn.ops.is_empty() {
-        return options.written(declared, StatusCode::OK);
-    }
-    call.part = OBJECTS;
-    options.write(&call, txn, StatusCode::OK).await
+    Ok(())
 }
 
 /// Completes and checks documents by a catalog that has the declarations of the same request.
@@ -133,7 +143,7 @@ async fn check_against(
     if faults.is_empty() { Ok(()) } else { Err(Problem::Invalid(faults)) }
 }
 
-/// The part of a request that records its commit, before declarations.
+/// The part of a request that records its commit.
 const CHECKOUT: &str = " checkout";
 /// The part of a request that writes objects, after declarations.
 const OBJECTS: &str = " objects";
