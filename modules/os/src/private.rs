@@ -7,7 +7,7 @@ use std::{
     os::unix::fs::{
         DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
     },
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use nix::{fcntl::OFlag, unistd::geteuid};
@@ -25,6 +25,19 @@ pub const fn is_private(mode: u32) -> bool {
 /// Whether a path leads to something with a [private](is_private) mode.
 pub fn is_private_at(path: impl AsRef<Path>) -> bool {
     fs::metadata(path).is_ok_and(|it| is_private(it.mode()))
+}
+
+/// The folders above a file that not every user can enter, without symbolic links.
+pub fn closed_above(file: &Path) -> Vec<PathBuf> {
+    let folder = file.ancestors().skip(1).find_map(|it| it.canonicalize().ok());
+    let is_closed = |it: &&Path| it.metadata().is_ok_and(|it| it.mode() & 0o001 == 0);
+    folder.iter().flat_map(|it| it.ancestors()).filter(is_closed).map(Path::to_owned).collect()
+}
+
+/// Whether a file is in a [closed](closed_above) folder that does not hold the folder `own` too.
+pub fn is_enclosed(file: &Path, own: &Path) -> bool {
+    let holds_own = |folder: &PathBuf| own.canonicalize().is_ok_and(|it| it.starts_with(folder));
+    !closed_above(file).iter().all(holds_own)
 }
 
 /// Options that create a file for its owner alone.

@@ -268,7 +268,10 @@ impl<P: Part> Edits<P> {
 
     async fn read(&self, instance: &Instance) -> Result<Edit<P>> {
         let (mut part, path) = (P::of(instance)?, path(instance)?);
-        let read = |it: &Path| rewrite::read(it).map(|(at, bytes)| (Readers::of(&at), at, bytes));
+        let data = self.data.clone();
+        let read = move |it: &Path| {
+            rewrite::read(it).map(|(at, bytes)| (Readers::of(&at, &data), at, bytes))
+        };
         let (readers, resolved, bytes) = aside(path, FILE_TIMEOUT, read).await?;
         check_owner(instance, [path, &resolved])?;
         let changes = config_file::json(self.changes_path(instance))?.unwrap_or_default();
@@ -293,11 +296,8 @@ impl<P: Part> Edits<P> {
             && let Err(why) = tool::run_within(&words, CHECK_TIMEOUT).await
         {
             let has_secret = self.has_had_secrets(instance, &edit.resolved);
-            let content = if has_secret {
-                Content::Secret
-            } else {
-                Content::of(edit.readers == Readers::Few)
-            };
+            let content =
+                if has_secret { Content::Secret } else { Content::of(edit.readers.is_private()) };
             return Err(content.failure(&edit.resolved, &why).into());
         }
         let section = edit.part.section(&edit.file).filter(|it| !it.1).map(|it| Some(it.0));

@@ -61,7 +61,7 @@ private_values() {
   kraken label n1 role=web
   printf '[client]\npassword = Zq7vX1kLp0\n# BEGIN KRAKEN b\nZq7vX1kLp0\n# END KRAKEN b\nkey Zq7vX1kLp0\n' >my.cnf
   mkdir -m 700 closed
-  echo 'key Zq7vX1kLp0' | tee whole >closed/conf
+  echo 'key Zq7vX1kLp0' | tee whole closed/whole >closed/conf
   echo 'key visible' >public
   chmod 600 whole
   chmod 640 my.cnf
@@ -80,6 +80,11 @@ END
   kraken set profile/web node/lines/behind/{path="$PWD/closed/conf",match=^key,line=key}
   soon says 'lines/behind*line differs' kraken describe n1
   { kraken describe n1; kraken get nodes n1 -o json; } >>shown
+  ln -s closed link
+  kraken set profile/web node/files/behind/{path="$PWD/link/whole",content=new} --plan >>shown
+  kraken set profile/web node/files/behind/{path="$PWD/closed/whole",content=new}
+  soon says 'files/behind: content differs' kraken drift n1
+  kraken drift n1 >>shown
   # The check quotes the rest of the file.
   kraken set profile/web mode=enforce node/{iniKeys/password,blocks/b}-
   soon says "in the agent's log" kraken events n1

@@ -16,7 +16,7 @@ use kraken_engine::model::{blob::BlobRef, id::Name, resource, state::State, valu
 
 use super::{
     Keeper, LOOK_MAX, TOP, Target, WRITE_MAX,
-    disk::Staged,
+    disk::{Folder, Staged},
     polling::{Busy, checksum},
     wanted::place,
 };
@@ -290,7 +290,7 @@ impl Keeper {
         let (mut indexes, mut files, mut systems) = (Vec::new(), Vec::new(), BTreeMap::new());
         let mut no_ops = Vec::new();
         for (result, (index, target)) in results.into_iter().zip(targets) {
-            match check(flatten(result), &target).await {
+            match check(flatten(result), &target, &self.folder).await {
                 Ok(Some(staged)) => {
                     systems
                         .extend(staged.device.filter(|_| !syncs).map(|it| (it, target.at.clone())));
@@ -359,6 +359,7 @@ impl Keeper {
 async fn check(
     staged: Result<Option<Staged>, MutateError>,
     target: &Target,
+    folder: &Folder,
 ) -> Result<Option<Staged>, MutateError> {
     let (staged, command) = (staged?, check_command(target));
     let Some(file) = staged.as_ref().filter(|it| !command.is_empty() && !it.keeps_content()) else {
@@ -371,6 +372,7 @@ async fn check(
         command.iter().map(|it| it.replace("${file}", &path.to_string_lossy())).collect();
     let Err(why) = tool::run_within(&words, CHECK_TIMEOUT).await else { return Ok(staged) };
     let has_secret = resource::exists(&target.cfg, &format!("{TOP}/{}/secret", target.name));
-    let content = if has_secret { Content::Secret } else { Content::of(file.is_private) };
+    let is_private = file.is_private || folder.is_enclosed(&target.at);
+    let content = if has_secret { Content::Secret } else { Content::of(is_private) };
     Err(MutateError::transient(content.failure(&target.at, &why)))
 }

@@ -119,6 +119,11 @@ impl Folder {
         &self.root
     }
 
+    /// Whether a folder above a file makes it private.
+    pub(super) fn is_enclosed(&self, file: &Path) -> bool {
+        private::is_enclosed(file, &self.records)
+    }
+
     /// Observes a file. If it is enforced and as desired, it is recorded, whoever wrote it.
     pub(super) fn see(&self, node: &Name, name: &Name, cfg: &State) -> Observation {
         let wanted = match wanted(node, name, cfg, &self.root) {

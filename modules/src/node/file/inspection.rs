@@ -175,10 +175,11 @@ impl Keeper {
                 result.warnings.push(unreachable(&revert));
                 continue;
             };
+            let is_hidden = it.is_secret || self.folder.is_enclosed(&it.route.path);
             let found = snapshot::compare(
                 it.found.as_ref(),
                 it.original.as_ref(),
-                (!it.is_secret).then_some(&*revert.identity),
+                (!is_hidden).then_some(&*revert.identity),
             );
             if !found.is_equal() {
                 removed.take_if(|path| it.original.is_some() && *path == it.route.path);
@@ -249,11 +250,11 @@ impl Keeper {
             .transpose()?;
         let is_secret = has_secrets(name, &cfg) || self.folder.has_written_secret(name, at);
         let new = is_present.then(|| Item::declared(&wanted, found.as_ref()));
-        let mut result = snapshot::compare(
-            found.as_ref(),
-            new.as_ref(),
-            (!is_secret).then(|| prefix.trim_matches('/')),
-        );
+        let title = (!is_secret).then(|| prefix.trim_matches('/'));
+        let mut result = snapshot::compare(found.as_ref(), new.as_ref(), title);
+        if !result.diff.is_empty() && self.folder.is_enclosed(at) {
+            result.diff.clear();
+        }
         let is_file = found.as_ref().is_some_and(|it| matches!(it.body, Body::File(_)));
         if is_blob && is_file && !has_content(&wanted) {
             result.differences.insert(0, "content differs".to_owned());

@@ -18,7 +18,10 @@ use kraken_actors::module::{
     resource::{Instance, unified_diff},
     secrets::Secrets,
 };
-use kraken_os::{private::is_private_at, process::PATH_DEFAULT};
+use kraken_os::{
+    private::{is_enclosed, is_private_at},
+    process::PATH_DEFAULT,
+};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -170,17 +173,21 @@ fn printable(json: &str) -> String {
 }
 
 /// Whether a header of a diff, such as `/etc/shadow (content)`, names a private file.
-fn is_of_private_file(diff: &Json) -> bool {
+fn is_of_private_file(diff: &Json, data: &Path) -> bool {
     let headers = ["before_header", "after_header"].into_iter().filter_map(|it| diff[it].as_str());
-    headers.map(|it| Path::new(it.trim_end_matches(" (content)"))).any(is_private_file)
+    headers
+        .map(|it| Path::new(it.trim_end_matches(" (content)")))
+        .any(|it| is_private_file(it, data))
 }
 
-fn is_private_file(path: &Path) -> bool {
-    path.is_absolute() && path.is_file() && is_private_at(path)
+/// `data` is the module's directory.
+fn is_private_file(path: &Path, data: &Path) -> bool {
+    let is_private = |it: PathBuf| it.is_file() && (is_private_at(&it) || is_enclosed(&it, data));
+    path.is_absolute() && path.canonicalize().is_ok_and(is_private)
 }
 
 /// The changed lines of the diffs in a result, or else its message.
-fn describe_change(result: &Json) -> String {
+fn describe_change(result: &Json, data: &Path) -> String {
     let diffs = result["diff"].as_array().map_or(std::slice::from_ref(&result["diff"]), |it| it);
     let text = |side: &Json| match side {
         Json::Object(all) => {
@@ -188,7 +195,7 @@ fn describe_change(result: &Json) -> String {
         }
         other => other.as_str().unwrap_or_default().to_owned(),
     };
-    let lines = diffs.iter().filter(|it| !is_of_private_file(it)).flat_map(|it| {
+    let lines = diffs.iter().filter(|it| !is_of_private_file(it, data)).flat_map(|it| {
         unified_diff("", &text(&it["before"]), &text(&it["after"])).into_iter().skip(2)
     });
     let lines: Vec<String> =
@@ -197,7 +204,7 @@ fn describe_change(result: &Json) -> String {
     if what.is_empty() { what } else { format!("({what})") }
 }
 
-fn outcome(result: &Json) -> Outcome {
+fn outcome(result: &Json, data: &Path) -> Outcome {
     let message = || {
         let parts =
             ["msg", "stderr", "module_stderr"].map(|it| result[it].as_str().unwrap_or_default());
@@ -208,18 +215,18 @@ fn outcome(result: &Json) -> Outcome {
     } else if result["skipped"] == true {
         Outcome::Skipped(message())
     } else if result["changed"] == true {
-        Outcome::Changed(describe_change(result))
+        Outcome::Changed(describe_change(result, data))
     } else {
         Outcome::Unchanged
     }
 }
 
-fn results(output: &str) -> BTreeMap<usize, Outcome> {
+fn results(output: &str, data: &Path) -> BTreeMap<usize, Outcome> {
     let read = |line: &str| {
         let (index, rest) =
             line.trim().strip_prefix("\"msg\": \"")?.strip_prefix(MARK)?.split_once(' ')?;
         let json = serde_json::from_slice(&STANDARD.decode(rest.strip_suffix('"')?).ok()?).ok()?;
-        Some((index.parse().ok()?, outcome(&json)))
+        Some((index.parse().ok()?, outcome(&json, data)))
     };
     output.lines().filter_map(read).collect()
 }
@@ -267,7 +274,10 @@ impl Runner {
             Ok((output, errors)) => {
                 let error = [errors, output.clone()].join("\n");
                 let line = error.lines().find(|it| it.contains("ERROR") || it.starts_with("fatal"));
-                (results(&output), format!("Ansible has failed: {}", line.unwrap_or(error.trim())))
+                (
+                    results(&output, &self.data),
+                    format!("Ansible has failed: {}", line.unwrap_or(error.trim())),
+                )
             }
             Err(why) => (BTreeMap::new(), why),
         };
@@ -280,7 +290,7 @@ impl Runner {
             let reads_private = || {
                 task.paths(&[&TARGET_KEYS[..], &["src"]].concat())
                     .iter()
-                    .any(|it| files.contains_at_or_in(it) || is_private_file(it))
+                    .any(|it| files.contains_at_or_in(it) || is_private_file(it, &self.data))
             };
             match found.remove(&index).unwrap_or_else(|| Outcome::Unknown(why.clone())) {
                 Outcome::Unchanged => Outcome::Unchanged,
@@ -395,7 +405,7 @@ mod tests {
             (json!({"changed": false, "skipped": true}), Outcome::Skipped(String::new())),
         ] {
             let line = format!("    \"msg\": \"{MARK}3 {}\"", STANDARD.encode(result.to_string()));
-            assert_eq!(results(&line), [(3, expected)].into());
+            assert_eq!(results(&line, Path::new("/")), [(3, expected)].into());
         }
     }
 }

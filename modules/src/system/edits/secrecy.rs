@@ -1,40 +1,48 @@
 //! Keeps what is in a private file out of reports, and secrets out of files that all can read.
 
-use std::{os::unix::fs::MetadataExt as _, path::Path};
+use std::path::Path;
 
 use kraken_actors::module::resource::{Instance, roster::names};
 use kraken_engine::model::resource;
-use kraken_os::private::{is_private, is_private_at};
+use kraken_os::private::{closed_above, is_enclosed, is_private, is_private_at};
 
 /// Who can read a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readers {
     /// Every user, or it does not exist.
     All,
-    /// Its mode allows every user, but a directory above it does not.
+    /// Its mode allows every user, but a directory above both it and the agent's data does not.
+    BesideAgent,
+    /// Its mode allows every user, but another directory above it does not.
     BehindDirectory,
     /// Its owner, and perhaps its group.
     Few,
 }
 
 impl Readers {
-    /// Blocks.
-    pub(super) fn of(file: &Path) -> Self {
-        let is_closed = |it: &Path| it.metadata().is_ok_and(|it| it.mode() & 0o001 == 0);
+    /// `data` is the folder of the module. Blocks.
+    pub(super) fn of(file: &Path, data: &Path) -> Self {
         if is_private_at(file) {
             Self::Few
-        } else if file.ancestors().skip(1).any(is_closed) {
+        } else if closed_above(file).is_empty() {
+            Self::All
+        } else if is_enclosed(file, data) {
             Self::BehindDirectory
         } else {
-            Self::All
+            Self::BesideAgent
         }
+    }
+
+    /// Whether not even a plan may quote the file.
+    pub(super) const fn is_private(self) -> bool {
+        matches!(self, Self::Few | Self::BehindDirectory)
     }
 
     /// Whether an observation must not quote the file. Those of polls and steps go into the actual
     /// state, which needs fewer permissions than a plan.
     pub(super) fn hides_from(self, instance: &Instance) -> bool {
         let is_reported = instance.is_polled || instance.is_enforced;
-        self == Self::Few || self == Self::BehindDirectory && is_reported
+        self.is_private() || self == Self::BesideAgent && is_reported
     }
 }
 
