@@ -10,5 +10,6 @@ pub mod removal;
 mod scheduler;
 pub mod staging;
 pub mod steward;
+mod typos;
 
 pub use self::group::{claims::has_claims, health::spared_by_operator};

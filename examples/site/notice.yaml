@@ -1,4 +1,4 @@
-# Delete this file and apply with --prune: the notice disappears from the machines.
+# Delete this file and apply with --prune and --remove NODES: the notice disappears from the machines.
 kind: profile
 name: notice
 cfg:

@@ -397,6 +397,11 @@ async fn an_urgent_write_passes_a_stopped_rollout_and_a_mass_removal_waits() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_looks_like_a_typo_must_name_its_number_of_nodes() -> Result<()> {
+    on_a_fleet(Shape::of(1, 3), "typos").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_connect_restores_its_files() -> Result<()> {
     on_a_fleet(Shape::of(1, 3), "self_return").await
 }

@@ -13,6 +13,7 @@ use std::{
 use super::{
     hazards,
     staging::{Facts, may_unguard, repeated_by, unguarded_by},
+    typos,
 };
 use crate::{
     model::{
@@ -74,7 +75,10 @@ fn guarded_txn<'a>(store: &Store, proposal: &'a Proposal) -> Option<Cow<'a, Txn>
         }
     };
     let is_new = || proposal.request.as_ref().is_none_or(|it| store.answer(it).is_none());
-    let is_due = txn.ops.iter().any(is_sensitive) || hazards::may_have(&txn) || may_pass_stages();
+    let is_due = txn.ops.iter().any(is_sensitive)
+        || hazards::may_have(&txn)
+        || typos::may_have(store, &txn)
+        || may_pass_stages();
     (is_due && is_new()).then_some(txn)
 }
 
@@ -95,7 +99,12 @@ pub fn admit(
         let facts = Facts::of(&old, &observed.seen, proposal.at);
         protect_members(&old, &observed.members, &applied.changes)?;
         keep_images(&applied.changes)?;
-        judge(facts, &txn, &new, &applied.changes).map_err(Refusal::Hazard)
+        let warning = judge(facts, &txn, &new, &applied.changes).map_err(Refusal::Hazard)?;
+        // Nodes that the writer cannot read count too.
+        let typo = typos::find(&txn, &before, store);
+        typo.map_or(Ok(warning), |why| {
+            Err(Refusal::Hazard(if old.shows_all() { why } else { old.redact(&why) }))
+        })
     });
     match judged {
         Ok(warning) => warnings.extend(warning),

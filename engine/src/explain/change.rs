@@ -210,21 +210,20 @@ pub fn plan_change(
 /// writes it takes.
 fn write(
     earlier: Vec<Change>,
-    txn: Txn,
+    mut txn: Txn,
     mut apply: impl FnMut(Command) -> Result<Vec<Change>, Refusal>,
 ) -> Result<(Vec<Change>, usize), Refusal> {
     if txn.ops.len() > CHANGE_OPS_MAX {
         let what = "the number of operations".to_owned();
         return Err(Refusal::Limit { what, limit: CHANGE_OPS_MAX as u64 });
     }
-    let Txn { mut preconditions, ops, note, checkout } = txn;
     let mut changes: BTreeMap<Uid, Change> =
         earlier.into_iter().map(|change| (change.object().uid, change)).collect();
-    let (mut ops, mut writes) = (ops.into_iter(), 0);
+    let (mut ops, mut writes) = (std::mem::take(&mut txn.ops).into_iter(), 0);
     while writes == 0 || ops.len() > 0 {
-        let preconditions = std::mem::take(&mut preconditions);
+        let preconditions = std::mem::take(&mut txn.preconditions);
         let ops = ops.by_ref().take(OPS_MAX).collect();
-        let part = Txn { preconditions, ops, note: note.clone(), checkout: checkout.clone() };
+        let part = Txn { preconditions, ops, ..txn.clone() };
         let made = apply(Command::Txn(part))?;
         changes.extend(made.into_iter().map(|change| (change.object().uid, change)));
         writes += 1;

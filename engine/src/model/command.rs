@@ -248,6 +248,12 @@ pub struct Txn {
     /// The git checkout that it is applied from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkout: Option<Box<Checkout>>,
+    /// Whether it deletes objects because manifests lack them, and not by their names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_prune: bool,
+    /// From how many nodes it is meant to take profiles or power, where that looks like a typo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removes: Option<u32>,
 }
 
 impl Txn {

@@ -15,6 +15,7 @@ mod refusals;
 mod security;
 mod tenure;
 mod txn;
+mod typos;
 
 use self::kit::{Fleet, name, node, path, state};
 use super::{requests::CachedOutcome, *};

@@ -11,6 +11,7 @@ mod error;
 mod follow;
 mod images;
 mod lists;
+mod overrides;
 mod past;
 mod plans;
 mod quorum;
@@ -18,7 +19,6 @@ mod site;
 mod snapshot;
 mod typed;
 mod upgrade;
-mod urgency;
 mod url;
 mod warnings;
 
@@ -105,8 +105,7 @@ impl Default for Settings {
 pub struct Client {
     inner: Arc<Inner>,
     on_warning: Option<warnings::Handler>,
-    /// Whether its writes skip the stages of policies.
-    is_urgent: bool,
+    overrides: overrides::Overrides,
 }
 
 struct Inner {
@@ -220,7 +219,7 @@ impl Client {
         let servers: Vec<String> = servers.iter().map(url).collect();
         let credentials = self.inner.credentials.clone();
         let client = Self::with_credentials(&servers, settings, credentials)?;
-        Ok(Self { on_warning: self.on_warning.clone(), is_urgent: self.is_urgent, ..client })
+        Ok(Self { on_warning: self.on_warning.clone(), overrides: self.overrides, ..client })
     }
 
     /// A client that proves who it is.
@@ -260,7 +259,7 @@ impl Client {
             seed: RandomState::new().hash_one(std::process::id()),
             count: AtomicU64::new(0),
         };
-        Ok(Self { inner: Arc::new(inner), on_warning: None, is_urgent: false })
+        Ok(Self { inner: Arc::new(inner), on_warning: None, overrides: <_>::default() })
     }
 
     /// The servers, in the order in which they were named.
@@ -275,7 +274,7 @@ impl Client {
 
     /// Sends a request and reads the whole answer. A write is given a request id unless it has one.
     pub async fn send(&self, call: Call) -> Result<Answer, Error> {
-        let mut call = self.with_urgency(call);
+        let mut call = self.with_overrides(call);
         let named = call.headers.iter().any(|(name, _)| *name == REQUEST_HEADER);
         if call.method != Method::GET && !named {
             call.headers.push((REQUEST_HEADER, self.request_id()));

@@ -40,6 +40,8 @@ pub(crate) struct Args {
     /// Do not ask before pruning, or before something is stopped or removed as a side effect
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    removal: side_effects::Removal,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -77,7 +79,7 @@ fn confirm(
 impl Args {
     /// Applies.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let client = &client.urgent(self.now);
+        let client = &client.urgent(self.now).removing(self.removal.remove);
         let (manifests, mut how) = (Manifests::read_for(&self.file, self.parts)?, self.set.query());
         checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);

@@ -16,7 +16,7 @@ use self::{
     editor::{Editor, Sheet},
     text::{Editable, Text},
 };
-use super::{plan, set::report};
+use super::{plan, set::report, side_effects};
 use crate::{
     cli::{
         complete,
@@ -45,6 +45,8 @@ pub(crate) struct Args {
     /// Write without asking
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    removal: side_effects::Removal,
     /// A note for the history
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
@@ -70,6 +72,7 @@ impl Args {
     /// Edits.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
         let (kind, name) = self.scope.object(client, &self.words).await?;
+        let client = &client.removing(self.removal.remove);
         Edit { kind, name, yes: self.yes, note: self.note }.run(client, console).await
     }
 }

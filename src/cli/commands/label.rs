@@ -31,6 +31,8 @@ pub(crate) struct Args {
     /// Do not ask before something is stopped or removed as a side effect
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    removal: side_effects::Removal,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -64,7 +66,7 @@ impl std::str::FromStr for Label {
 impl Args {
     /// Labels.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let client = &client.urgent(self.now);
+        let client = &client.urgent(self.now).removing(self.removal.remove);
         let (which, labels) =
             operands::read(&self.scope, (&self.which, &self.labels), client).await?;
         let body = json!({ "ops": operations(&which, &labels)? });

@@ -15,7 +15,7 @@ use kraken_types::view::{
     plan::{Declares, DryRun, Kind, ObjectPlan, Outlook, Planned},
 };
 
-use super::diff;
+use super::{diff, side_effects};
 use crate::{
     cli::{
         checkout::{self, Checkout},
@@ -51,6 +51,8 @@ pub(crate) struct Args {
     file: Vec<PathBuf>,
     #[command(flatten)]
     set: SetArgs,
+    #[command(flatten)]
+    removal: side_effects::Removal,
     /// Exit with status 5 if anything would change
     #[arg(long)]
     exit_code: bool,
@@ -71,6 +73,7 @@ impl Args {
             })?;
             return self.exit(!steps(&plan.plan).is_empty());
         }
+        let client = &client.removing(self.removal.remove);
         let manifests = Manifests::read(&self.file)?;
         checkout::require_complete(&self.file, &manifests.bundle)?;
         manifests.warn(console);

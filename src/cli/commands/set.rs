@@ -40,6 +40,8 @@ pub(crate) struct Args {
     /// Do not ask before something is stopped or removed as a side effect
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    removal: side_effects::Removal,
     /// Skip the stages of policies, as in an emergency
     #[arg(long)]
     now: bool,
@@ -116,7 +118,7 @@ impl Change {
 impl Args {
     /// Sets.
     pub(crate) async fn run(self, client: &Client, console: &Console) -> Result<(), Failure> {
-        let client = &client.urgent(self.now);
+        let client = &client.urgent(self.now).removing(self.removal.remove);
         let (which, changes) =
             operands::read(&self.scope, (&self.which, &self.changes), client).await?;
         let patch = merge_patch(&changes)?;

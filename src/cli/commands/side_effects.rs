@@ -8,6 +8,14 @@ use crate::{
     terminal::{console::Console, risk::Risk},
 };
 
+/// Confirms a write that looks like a typo, also in a script.
+#[derive(Debug, clap::Args)]
+pub(super) struct Removal {
+    /// The number of nodes that are meant to lose a profile or their power
+    #[arg(long, value_name = "NODES")]
+    pub(super) remove: Option<u32>,
+}
+
 /// A client for a plan that only serves this question; `None` if nobody is to be asked.
 pub(super) fn planner(client: &Client, yes: bool, console: &Console) -> Option<Client> {
     // The write repeats the warnings.

@@ -61,6 +61,8 @@ async fn a_mistyped_selector_leaves_a_majority_of_the_members_on() -> Result<()>
     admin.soon("kraken cluster status | grep -E 'away for ([5-9]|[1-9][0-9])s'", "m3").await?;
     for option in ["--plan", ""] {
         let line = format!("kraken set '@role!=haed' physState=POWER_OFF {option}");
+        operator.fails(&line, "no node has the label role=haed").await?;
+        let line = format!("{line} --remove 3");
         operator.says(&line, "the quorum needs 2 of its 3 members").await?;
     }
     admin.soon(COUNT_HELD, "2").await?;

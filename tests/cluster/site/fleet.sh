@@ -113,9 +113,9 @@ END
   touch empty/lost.yaml
   fails 'lost.yaml is empty' kraken apply -f empty --set-name lab --prune --yes
   echo '{kind: profile, name: spare, cfg: {node: {vars: {a: b}}}}' >spare.yaml
-  fails 'prune profile/web*--yes' kraken apply -f spare.yaml --set-name lab --prune
+  fails 'prune profile/web*--yes' kraken apply -f spare.yaml --set-name lab --prune --remove 3
   kraken apply -f site -f spare.yaml --set-name lab --prune
-  curl -fsS -H 'content-type: application/yaml' --data-binary @spare.yaml "$URL/v1/apply?set=lab&prune=true"
+  curl -fsS -H 'content-type: application/yaml' --data-binary @spare.yaml "$URL/v1/apply?set=lab&prune=true&remove=3"
   converged 'n[1-3]'
   [[ -z $(ls "n1/$FILES") ]]
   kraken delete -f spare.yaml

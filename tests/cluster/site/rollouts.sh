@@ -274,7 +274,7 @@ urgent_writes() {
   converged 'n[1-3]'
   holds n1 key new
 
-  says 'takes resources from 3 nodes' kraken set profile/keys selector=role=typo
+  says 'takes resources from 3 nodes' kraken set profile/keys selector=role=typo --remove 3
   fails 'Paused*more than maxRemoved' kraken rollout status --wait
   holds n1 key new
   kraken set profile/keys selector=role=app
@@ -657,6 +657,31 @@ failed_correction() {
   holds n1 late good
 }
 
+typos() {
+  local deployer
+  kraken label 'n[1-3],m1' role=app
+  echo '{kind: profile, name: app, cfg: {selector: role=app, node: {files: {conf: {content: good}}}}}' >app.yaml
+  kraken apply -f app.yaml --set-name site
+  converged 'n[1-3]'
+  sed s/role=app/role=pap/ app.yaml >typo.yaml
+  echo '{kind: profile, name: other}' >other.yaml
+  exits 4 'profile*app would no longer select any node*m1,n?1-3?, add --remove 4' kraken apply -f typo.yaml --yes --now
+  exits 4 'add --remove 4' kraken apply -f typo.yaml --remove 5
+  exits 4 'add --remove 4' kraken plan -f typo.yaml
+  exits 4 'app would be pruned' kraken apply -f other.yaml --set-name site --prune --yes
+  exits 4 'app would leave 4 of its 4 nodes' kraken label @role=app role=pap
+  exits 4 'add --remove 4' env VISUAL='sed -i s/role=app/role=pap/' kraken edit profile app --yes
+  says 'remove=4*409' curl -sS -w '%{http_code}' -H 'content-type: application/yaml' --data-binary @typo.yaml "$URL/v1/apply"
+  says 'takes away files/conf' kraken plan -f typo.yaml --remove 4
+  others_hold good
+  kraken label m1 role-
+  kraken role set deployer -f - <<<'rules: [{verbs: [read, create, update, run], kinds: [node, profile]}]'
+  deployer=$(kraken token create --for program --name deployer --role deployer)
+  exits 4 'add --remove 3' as "$deployer" kraken apply -f typo.yaml
+  as "$deployer" kraken apply -f typo.yaml --remove 3
+  soon test ! -e "n3/$FILES/conf"
+}
+
 side_effects() {
   kraken label n1 role=app
   local before
@@ -665,7 +690,7 @@ side_effects() {
   converged n1
   fails 'takes away files/conf*Continue?' typed n "exec kraken rollback $before --all"
   fails 'takes away files/conf, services/app*Continue?*nothing was changed' typed n 'exec kraken label n1 role=typo'
-  fails 'Continue?' typed n 'exec kraken set profile/app selector=role=typo'
+  fails 'Continue?' typed n 'exec kraken set profile/app selector=role=typo --remove 1'
   fails 'Continue?' typed n 'exec kraken delete -k profile app'
   echo '{kind: profile, name: app, cfg: {selector: role=app}}' >app.yaml
   fails 'Continue?' typed n 'exec kraken apply -f app.yaml'
@@ -1078,7 +1103,7 @@ END
 paused_removal() {
   staged 'canary: 1 1s, maxRemoved: 1'
   kraken rollout pause
-  kraken set profile/app selector=role=typo
+  kraken set profile/app selector=role=typo --remove 3
   kraken rollout resume
   fails 'more than maxRemoved' kraken rollout status --wait
   holds n1 conf good

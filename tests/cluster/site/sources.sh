@@ -41,7 +41,7 @@ large_sources() {
   cp second site/big
   says "$(digest second)" kraken plan -f site
   copies second 0
-  kraken apply -f site
+  kraken apply -f site --now
   converged m2,n1
   cmp second "$big"
   # Only the history names the first version now.

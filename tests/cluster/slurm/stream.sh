@@ -232,9 +232,9 @@ start_cluster
 stream &
 soon grep COMPLETED "$ended"
 for step in bad_image \
-  "typo 'set profile/compute selector=role=comptue' 'set profile/compute selector=role=compute'" \
+  "typo 'set profile/compute selector=role=comptue --remove 2' 'set profile/compute selector=role=compute'" \
   "typo 'label c2 role=comptue' 'label c2 role=compute'" \
-  "typo 'set profile/cluster selector=cluster=lba' 'set profile/cluster selector=cluster=lab'" \
+  "typo 'set profile/cluster selector=cluster=lba --remove 3' 'set profile/cluster selector=cluster=lab'" \
   'reboot_node c2 ASAP nextstate=RESUME' failing_mount suspend_and_resume split_profiles wake_into_bad_image; do
   echo "after $SECONDS s: $step"
   eval "$step"

@@ -23,6 +23,6 @@ impl Client {
     pub async fn add_to_blob(&self, blob: &Blob, at: u64, piece: Bytes) -> Result<u64, Error> {
         let path = format!("/v1/blobs/{}?bytes={}&at={at}", blob.digest, blob.bytes);
         let call = Call::new(Method::PUT, path).body("application/octet-stream", piece);
-        Ok(self.send(call).await?.json::<HeldView>()?.held)
+        Ok(self.without_overrides().send(call).await?.json::<HeldView>()?.held)
     }
 }

@@ -82,7 +82,7 @@ impl Client {
     }
 
     pub(super) async fn plans(&self, call: Call) -> Result<Plans, Error> {
-        let call = self.with_urgency(call).header("accept", "application/x-ndjson");
+        let call = self.with_overrides(call).header("accept", "application/x-ndjson");
         Ok(Plans { lines: self.persist(&call, Self::try_lines).await?, client: self.clone() })
     }
 }

@@ -206,6 +206,12 @@ pub(super) const NOW: Parameter = Parameter::query(
     Form::Flag,
     "Skips the stages of policies. It needs the permission to resume their rollouts.",
 );
+pub(super) const REMOVE: Parameter = Parameter::query(
+    "remove",
+    Form::Number,
+    "The number of nodes that lose a profile or their power. A write that looks like a typo is \
+     refused with 409 without it.",
+);
 pub(super) const UNDONE: Parameter = Parameter::query(
     "revision",
     Form::Number,

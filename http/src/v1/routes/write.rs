@@ -37,6 +37,8 @@ pub(super) struct WriteOptions {
     expect: Option<Revision>,
     /// Whether it skips the stages of policies.
     now: bool,
+    /// See [`Txn::removes`].
+    removes: Option<u32>,
     /// A word to those who read the history.
     note: Option<String>,
     /// The modules that the request has declared before.
@@ -48,7 +50,7 @@ pub(super) struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// Takes `dryRun`, `expect`, `now` and `note`.
+    /// Takes `dryRun`, `expect`, `now`, `remove` and `note`.
     pub(super) fn take(call: &mut Call) -> Result<Self, Problem> {
         let dry = call.query.one_of("dryRun", &[("plan", true), ("none", false)])?;
         let expect = call.query.number::<u64>("expect")?.map(Revision::new);
@@ -56,11 +58,11 @@ impl WriteOptions {
         if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
             return Err(Problem::query("note", format!("it is limited to {NOTE_BYTES_MAX} bytes")));
         }
-        let now = call.query.flag("now")?;
+        let (now, removes) = (call.query.flag("now")?, call.query.number::<u32>("remove")?);
         if dry == Some(true) {
             Arc::make_mut(&mut call.caller).is_planning = true;
         }
-        Ok(Self { dry: dry.unwrap_or_default(), expect, now, note, ..Self::default() })
+        Ok(Self { dry: dry.unwrap_or_default(), expect, now, removes, note, ..Self::default() })
     }
 
     /// The same of a write to many, where `If-Match` speaks of Cfg as a whole, as the tag of a list
@@ -93,8 +95,9 @@ impl WriteOptions {
         self.dry
     }
 
-    /// The note shows in the history that stages were skipped.
-    fn mark_urgent(&self, txn: &mut Txn) {
+    /// Adds what lets it pass guards. The note shows in the history that stages were skipped.
+    fn add_overrides(&self, txn: &mut Txn) {
+        txn.removes = self.removes;
         if self.now {
             txn.ops.insert(0, Op::Now);
             let note = txn.note.iter().map(String::as_str).chain(["skips the stages"]);
@@ -115,7 +118,7 @@ impl WriteOptions {
         declared: Declarations,
         mut txn: Txn,
     ) -> Result<Response, Problem> {
-        self.mark_urgent(&mut txn);
+        self.add_overrides(&mut txn);
         txn.note = txn.note.or(self.note);
         // In a box, so that the future of a write is not as large as that of a plan.
         Box::pin(dry_run::answer(call, (declared, txn), self.expect, self.warnings)).await
@@ -164,7 +167,7 @@ impl WriteOptions {
         }
         self.warnings.extend(super::blobs::missing(call, &txn).await?);
         txn.note = txn.note.take().or_else(|| self.note.clone());
-        self.mark_urgent(&mut txn);
+        self.add_overrides(&mut txn);
         if self.expect.is_some()
             && let Some(done) = call.earlier().await?
         {

@@ -24,7 +24,7 @@ use crate::{
             AFTER, AUTHOR, COMMIT, COMMITTED, CONSISTENCY, DELETE, DIFF_FROM, DIFF_TO, DRY_RUN,
             EPOCH, EVENT_KIND, EVENTS_LIMIT, EXPECT, FIELDS, FOLLOW, FOLLOWS, FORCE, FROM,
             GRAPH_FORMAT, GRAPH_KIND, GRAPH_NODE, HISTORY_LIMIT, IF_MATCH, KINDS, LAST_EVENT_ID,
-            MODIFIED_IN, NAMES, NOTE, NOW, OBJECT, PARTIAL, PRUNE, REPOSITORY, REQUEST_ID,
+            MODIFIED_IN, NAMES, NOTE, NOW, OBJECT, PARTIAL, PRUNE, REMOVE, REPOSITORY, REQUEST_ID,
             REVISION_CONTINUE, SELECTOR, SET, STATES,
         },
         routes::{RollbackBody, TargetsBody, TxnBody, WatchLine},
@@ -92,6 +92,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             DRY_RUN,
             EXPECT,
             NOW,
+            REMOVE,
             NOTE,
             SET,
             PRUNE,
@@ -122,7 +123,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOW, REMOVE, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body {
             required: true,
             contents: &[content(JSON, of::<TxnBody>)],

@@ -19,7 +19,7 @@ use crate::{
     v1::openapi::parameter::{
         AFTER, AUTHOR, CONSISTENCY, CONTINUE, DRY_RUN, EVENT_KIND, EVENTS_LIMIT, EXPECT, FIELDS,
         FOLLOW, FORCE, HISTORY_LIMIT, IF_ABSENT, IF_MATCH, IF_NONE_MATCH, LAST_EVENT_ID, LIMIT,
-        NAMES, NOTE, NOW, REQUEST_ID, REVISION, SELECTOR, TYPED, VIEW,
+        NAMES, NOTE, NOW, REMOVE, REQUEST_ID, REVISION, SELECTOR, TYPED, VIEW,
     },
     wire::media::{MERGE_PATCH, NDJSON, SSE, YAML},
 };
@@ -172,7 +172,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOW, REMOVE, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body {
             required: true,
             contents: &MANIFESTS,
@@ -187,7 +187,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[SELECTOR, NAMES, TYPED, DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[
+            SELECTOR, NAMES, TYPED, DRY_RUN, EXPECT, NOW, REMOVE, NOTE, IF_MATCH, AUTHOR,
+            REQUEST_ID,
+        ],
         body: Some(Body { required: true, contents: &PATCH, example: "{}" }),
         fails: REFUSED_NAMED,
         ..write(
@@ -209,7 +212,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, IF_ABSENT, AUTHOR, REQUEST_ID],
+        takes: &[DRY_RUN, EXPECT, NOW, REMOVE, NOTE, IF_MATCH, IF_ABSENT, AUTHOR, REQUEST_ID],
         body: Some(Body { required: true, contents: &MANIFEST, example: r#"{"cfg": {}}"# }),
         fails: REFUSED_NAMED,
         ..write(
@@ -220,7 +223,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        takes: &[TYPED, DRY_RUN, EXPECT, NOW, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
+        takes: &[TYPED, DRY_RUN, EXPECT, NOW, REMOVE, NOTE, IF_MATCH, AUTHOR, REQUEST_ID],
         body: Some(Body { required: true, contents: &PATCH, example: "{}" }),
         fails: REFUSED_NAMED,
         ..write(

@@ -115,6 +115,7 @@ fn mark(store: &Store, mut txn: Txn, set: &Name, prunes: bool) -> (Txn, Option<S
         is: Condition::Revision(it.revision),
     };
     txn.preconditions.extend(lost.iter().map(unchanged));
+    txn.is_prune = !lost.is_empty();
     txn.ops.extend(delete_all(lost, false));
     let warning = foreign.first().map(|first| {
         format!(
