@@ -106,6 +106,8 @@ pub(crate) struct Recovered {
 pub(crate) fn recover(site: &Site) -> Result<Recovered, LogError> {
     let Site { disk, folder, cluster, member, .. } = site;
     let found = segment::list(disk, folder).map_err(io_error("list", folder))?;
+    // The process may have ended before the name of its newest segment was durable.
+    disk.sync_folder(folder).map_err(io_error("sync", folder))?;
     let mut log = Recovered {
         index: Index::default(),
         sealed: Vec::new(),
@@ -190,6 +192,10 @@ impl Reading {
             let rest = self.bytes.get(at..).unwrap_or_default();
             match record::scan(rest) {
                 Ok(Some((Record::Seal(crc), length))) => {
+                    // Only the next segment proves that a seal is durable.
+                    if self.last {
+                        self.write_again(disk, proven, at + length)?;
+                    }
                     return self.seal(log, Sealed { number, last_index }, (at, length, crc));
                 }
                 Ok(Some((record, length))) => {

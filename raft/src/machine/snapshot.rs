@@ -357,6 +357,8 @@ fn newest(disk: &Disk, folder: &Path) -> io::Result<Option<PathBuf>> {
             disk.remove(&path)?;
         }
     }
+    // The log is purged behind it, so its name must be durable even if a kill came before that.
+    disk.sync_folder(folder)?;
     Ok(files(folder)?.into_iter().max())
 }
 

@@ -18,6 +18,7 @@ use crate::{
         tape::{Tape, Unsynced, Wreck},
     },
     fatal::{Fatal, FatalError},
+    log::segment,
     types::{Entry, LogId, Vote},
 };
 
@@ -178,6 +179,42 @@ async fn what_a_failed_sync_dropped_is_never_called_durable() {
     let wreck = tape.cut(tape.moments() - 1, Unsynced::Lost);
     let held = recover(&wreck).await;
     assert_eq!((held.entries, held.vote), (found, Some(Vote::new(2, 1))));
+}
+
+/// Votes after a restart, and checks that a power cut leaves all that was found, and the vote.
+async fn restart_and_cut(folder: &TempDir, tape: &Arc<Tape>) {
+    let site = Site { disk: Disk::on(tape.clone()), ..site(folder.path()) };
+    let (mut log, writer) = Log::open(site, false, Fatal::new()).unwrap();
+    let found = all(&mut log).await;
+    log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    writer.stop().await;
+    let held = recover(&tape.cut(tape.moments() - 1, Unsynced::Lost)).await;
+    assert_eq!((held.entries, held.vote), (found, Some(Vote::new(2, 1))));
+}
+
+#[tokio::test]
+async fn a_seal_whose_sync_has_failed_is_written_again() {
+    let (folder, tape) = (TempDir::new().unwrap(), Arc::new(Tape::default()));
+    let site = Site { disk: Disk::on(tape.clone()), ..site(folder.path()) };
+    let more_than_a_segment = 5..site.segment_bytes / 100;
+    let (mut log, writer) = Log::open(site, true, Fatal::new()).unwrap();
+    log.blocking_append(super::entries(1, 0..5)).await.unwrap();
+    tape.fail_syncs(true);
+    log.blocking_append(more_than_a_segment.map(|it| super::entry(1, it, 200))).await.unwrap_err();
+    writer.stop().await;
+    tape.fail_syncs(false);
+    restart_and_cut(&folder, &tape).await;
+}
+
+#[tokio::test]
+async fn a_segment_that_was_named_just_before_a_kill_keeps_its_name() {
+    let folder = TempDir::new().unwrap();
+    Log::open(site(folder.path()), true, Fatal::new()).unwrap().1.stop().await;
+    let [spare, named] = ["spare.tmp", &segment::name(1)].map(|it| folder.path().join(it));
+    std::fs::rename(&named, &spare).unwrap();
+    let tape = Arc::new(Tape::of(folder.path()));
+    Disk::on(tape.clone()).rename(&spare, &named).unwrap();
+    restart_and_cut(&folder, &tape).await;
 }
 
 proptest! {
