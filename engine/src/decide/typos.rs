@@ -107,12 +107,11 @@ pub(super) fn find(txn: &Txn, before: &Store, after: &Store) -> Option<String> {
     let (first, count) = (doubts.first()?, names.len());
     let more = match doubts.len() - 1 {
         0 => String::new(),
-        more => format!(", and {more} more like that"),
+        more => format!(" (and {more} more like that)"),
     };
     (txn.removes.and_then(|it| usize::try_from(it).ok()) != Some(count)).then(|| {
         format!(
-            "{}{more}, so nothing was written; if you mean that for {}, add --remove {count} \
-             (over HTTP, remove={count})",
+            "{}{more}; if you mean that for {}, add --remove {count} (over HTTP, remove={count})",
             first.why,
             nodeset::fold(names.into_values()),
         )
@@ -148,7 +147,7 @@ fn removals<'a>(txn: &Txn, stores: [&Store; 2], nodes: &[Pair<'a>]) -> Vec<Doubt
         let had = nodes.iter().filter(|it| old.selects(it[0])).count();
         let is_emptied = is_reselected && !nodes.iter().any(|it| keeps(it[1]));
         let why = match new {
-            None => format!("{} would be pruned, and leave its nodes", old.object.key),
+            None => format!("{} would be pruned from its nodes", old.object.key),
             Some(_) if is_emptied => format!("{} would no longer select any node", old.object.key),
             Some(_) => format!("{} would leave {} of its {had} nodes", old.object.key, lost.len()),
         };

@@ -66,7 +66,7 @@ boot_leaf() {
   converged "n$1"
 }
 
-deploy() { kraken apply -f site --set-name lab --prune --yes "$@"; }
+deploy() { kraken apply -f site --set-name lab --prune --yes; }
 serves() { says 'The lab is up' curl -fsS "http://10.77.0.1$1:$2"; }
 
 is_configured() {
@@ -120,7 +120,7 @@ example() {
 
   [[ -e n3/etc/motd.d/notice ]]
   rm site/notice.yaml
-  says 'prune profile/notice*takes resources from 3 nodes' deploy --remove 3
+  says 'prune profile/notice*takes resources from 3 nodes' kraken apply -f site --set-name lab --prune --yes --remove 3
   kraken rollout resume
   kraken rollout status --wait
   not compgen -G 'n?/etc/motd.d/notice'

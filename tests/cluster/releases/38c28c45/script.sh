@@ -78,7 +78,9 @@ ends 0 logs n1 clock
 echo '{kind: profile, name: more, cfg: {selector: site=lab, node: {files: {more: {template: "{{ node.name }}"}}}}}' > "$folder/state.yaml"
 ends 0 validate "$folder"
 ends 5 plan -f "$folder" --exit-code
-ends 0 apply -f "$folder" --set-name lab --prune --yes
+# The upgrade step: a prune of profiles names the number of their nodes.
+ends 4 apply -f "$folder" --set-name lab --prune --yes
+ends 0 apply -f "$folder" --set-name lab --prune --yes --remove 3
 ends 0 wait n1 --timeout 1m
 prints $'profile/control\nprofile/more\nprofile/rival\nprofile/takeover' get profile -o name
 ends 0 delete -f "$folder"
